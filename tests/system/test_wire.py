@@ -211,6 +211,17 @@ def test_a_ping_in_fragments_passes_by_its_type(wire: Stack, version: int) -> No
     assert " 0% packet loss" in run(*ping, address(SERVER, version))
 
 
+def test_fragments_of_a_path_with_a_small_mtu_pass_acls(wire: Stack) -> None:
+    """By itself the userspace datapath reassembles none below 1,200 octets. 576: RFC 791 section 3.1."""
+    inside = ("ip", "netns", "exec", CLIENT.namespace)
+    route = (SERVER.ip, "dev", "eth0", "mtu", "lock", "576")
+    run(*inside, "ip", "route", "add", *route)
+    try:
+        assert " 0% packet loss" in run(*inside, "ping", "-c", "1", "-W", "10", "-s", "4000", SERVER.ip)
+    finally:
+        run(*inside, "ip", "route", "del", *route)
+
+
 def tagged(frame: bytes, vid: int, ethertype: int = VLAN) -> bytes:
     return frame[:12] + struct.pack("!HH", ethertype, vid) + frame[12:]
 

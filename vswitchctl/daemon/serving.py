@@ -34,6 +34,7 @@ from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
 from vswitchctl.reconcile.fair_share import FairShare
 from vswitchctl.reconcile.revoked_connections import Revoked
+from vswitchctl.reconcile.small_fragments import SmallFragments
 from vswitchctl.settings import Settings
 from vswitchctl.telemetry.duplicate_events import DuplicateEvents
 from vswitchctl.telemetry.loop_probes import LoopProbes
@@ -73,6 +74,7 @@ def serve_api(core: Core, mark: Mark, listening: Listening, stack: ExitStack) ->
     for one in (
         *(membership, mover, Revoked(store.read, loop, appctl), FairShare(store.read, loop, appctl)),
         *(
+            SmallFragments(loop, appctl),
             AddressAnnouncer(store.read, loop),
             GatewayAnnouncer(loop),
             StoppedStandbys(settings.host, store.read, loop, answering(peers)),
