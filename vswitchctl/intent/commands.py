@@ -36,6 +36,7 @@ from vswitchctl.intent.history import (
     difference,
     form_of,
     forms_of,
+    outline_of,
     said_of,
     summary,
     undo_of,
@@ -209,7 +210,7 @@ class WriteTopologyCommand(IntentCommand):
         """Operations that record a new generation. before: None where nothing valid is stored."""
         generation = before.generation if before is not None else 0
         if before is None:
-            old, new = Form(), form_of(self._topology, self.result.sources)
+            old, new = Form(), outline_of(self._topology)
         else:
             old, new = forms_of(before, self._topology, self.result.sources)
         said = summary(old, new)

@@ -56,6 +56,12 @@ def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
     return {"topology": data, "sources": dict(sources)}
 
 
+def outline_of(topology: Topology) -> Form:
+    """A Form with what `contents` counts: enough for the summary of a first generation, and its way back."""
+    counted = {"networks": topology.networks, "nodes": topology.nodes, "links": topology.links}
+    return {"topology": counted, "sources": {}}
+
+
 def forms_of(before: Stored, topology: Topology, sources: Mapping[str, str]) -> tuple[Form, Form]:
     """Forms of the stored document and of the next one, without sections and sources that are alike."""
     alike = {

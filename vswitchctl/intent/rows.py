@@ -5,7 +5,7 @@ A topology is a tree of `Part`s, one for each row.
 
 from __future__ import annotations
 
-from collections import ChainMap, Counter
+from collections import ChainMap
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
@@ -54,6 +54,9 @@ ROUTERS = next(held.column for held in TOPOLOGY.holds if held.table is ROUTER)
 RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)
 INTERFACES = next(held.column for held in NAMESPACE.holds if held.table is INTERFACE)
 
+_NOTHING: Mapping[type, Value] = {dict: {}, list: []}
+"""Empty values, which all parts share: most columns of most rows are. No value is ever changed in place."""
+
 POSITION_STRIDE = 1 << 20
 """The gap between siblings: room for 20 insertions at the same place before all are renumbered."""
 
@@ -80,7 +83,12 @@ class Part:
     kept: dict[str, Latest[Any]] | None = field(default=None, compare=False)
 
     def work_out(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
-        """`function(*inputs)`, memoized by the identity of the last inputs."""
+        """`function(*inputs)`; of a topology or an ACL memoized by the identity of the last inputs.
+
+        Other entities are many, and hold a few rows each: their results would take more memory than they do.
+        """
+        if self.table is not TOPOLOGY and self.table is not ACL:
+            return function(*inputs)
         if self.kept is None:
             self.kept = {}
         if name not in self.kept:
@@ -120,12 +128,12 @@ class Part:
 
 def keyed(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
     """Parts of one column by their keys. Equal siblings (parallel links) are told apart by their order."""
-    seen: Counter[str] = Counter()
+    seen: dict[str, int] = {}
     result: dict[Key, Part] = {}
     for part in parts:
         identity = part.columns[table.identity] if table.identity else ""
-        result[identity, seen[identity]] = part
-        seen[identity] += 1
+        number = seen[identity] = seen.get(identity, -1) + 1
+        result[identity, number] = part
     return result
 
 
@@ -160,10 +168,11 @@ def to_part(
         part.columns["meter"] = (meters or {}).get(end, -1) + 1
     for acl in root.parts[ACLS].values():
         place_rules(acl, places.get(acl.columns["name"], ()))
+    leaf = _NOTHING[dict]
     root.parts[CLAIMS] = keyed(
         CLAIM,
         (
-            Part(CLAIM, {"host": host, "device": what, "topology": topology.name, "entity": entity})
+            Part(CLAIM, {"host": host, "device": what, "topology": topology.name, "entity": entity}, leaf)
             for host, what, entity in sorted(
                 (host or home, what, entity) for host, what, entity in claims(topology, zones, vnis)
             )
@@ -273,10 +282,10 @@ class _Item(NamedTuple):
 def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) -> Part:
     """The rows of one entity, at the position that it has where none of its siblings is stored."""
     name, rank, value = item
-    columns: dict[str, Value] = {
-        column: encode(value if table.bare else getattr(value, attribute))
-        for attribute, column, encode in _encoders(table)
-    }
+    columns: dict[str, Value] = {}
+    for attribute, column, encode in _encoders(table):
+        encoded = encode(value if table.bare else getattr(value, attribute))
+        columns[column] = encoded or _NOTHING.get(type(encoded), encoded)
     if "name" in table.stored:
         columns["name"] = name
     if "position" in table.stored:
@@ -284,17 +293,13 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
     if "source" in table.stored:
         entity = table.entity.format(name=name, parent=parent, number=rank + 1) if sources else ""
         columns["source"] = sources.get(entity, "")
-    parts = {
-        held.column: keyed(
-            held.table,
-            (
-                _encode(held.table, child, name, sources)
-                for child in _items(held, value if table.bare else getattr(value, held.attribute))
-            ),
-        )
-        for held in table.holds
-    }
-    return Part(table, columns, parts, made_of=value)
+    parts: dict[str, dict[Key, Part]] = {}
+    for held in table.holds:
+        below = value if table.bare else getattr(value, held.attribute)
+        items = _items(held, below) if below or held.form == "single" else ()
+        encoded = [_encode(held.table, one, name, sources) for one in items]
+        parts[held.column] = keyed(held.table, encoded) if encoded else _NOTHING[dict]
+    return Part(table, columns, parts or _NOTHING[dict], made_of=value)
 
 
 @cache
@@ -303,7 +308,7 @@ def _encoders(table: Table) -> tuple[tuple[str, str, Callable[[Any], Value]], ..
     return tuple((name, table.column(name), codec.encode) for name, codec in table.columns.items())
 
 
-def _items(held: Held, value: Any) -> Iterator[_Item]:
+def _items(held: Held, value: Any) -> list[_Item]:
     """The items of an attribute that belong into this column."""
     if held.form == "single":
         pairs: Iterable[tuple[str, Any]] = () if value is None else (("", value),)
@@ -312,9 +317,10 @@ def _items(held: Held, value: Any) -> Iterator[_Item]:
     else:
         named_by = held.table.named_by
         pairs = ((named_by(item) if named_by is not None else "", item) for item in value)
-    for rank, (name, item) in enumerate(pairs):
-        if all(getattr(item, attribute) == implied for attribute, implied in held.table.constant.items()):
-            yield _Item(name, rank, item)
+    found: Iterable[tuple[int, tuple[str, Any]]] = enumerate(pairs)
+    for attribute, implied in held.table.constant.items():
+        found = [one for one in found if getattr(one[1][1], attribute) == implied]
+    return [_Item(name, rank, item) for rank, (name, item) in found]
 
 
 @cache
@@ -501,9 +507,9 @@ def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
         entity = part.table.entity.format(name=name, parent=parent, number=number)
         yield entity, part.columns["source"]
     for held in part.table.holds:
-        # An unchanged ACL is not walked again when another one changes.
-        below = part.work_out(f"sources of {held.column}", _sources_held, name, part.parts[held.column])
-        yield from below.items()
+        parts = part.parts[held.column]
+        if parts:  # an unchanged ACL is not walked again when another one changes
+            yield from part.work_out(f"sources of {held.column}", _sources_held, name, parts).items()
 
 
 def _sources_held(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:

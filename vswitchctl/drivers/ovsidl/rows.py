@@ -8,6 +8,7 @@ Here a row is looked at when it is first read: most of those that this daemon wr
 from __future__ import annotations
 
 import logging
+import marshal
 from collections.abc import Iterable, Mapping
 from typing import Any
 from uuid import UUID
@@ -20,6 +21,9 @@ LOG = logging.getLogger(__name__)
 
 _Columns: Any = getattr(idl, "ColumnDefaultDict", dict)
 
+LARGE = 1000
+"""Number of members from which on a set is not read with the rest of its row."""
+
 _INVALID = (error.Error, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions of ovs' library, and of what is here, on a value that its column does not take."""
 
@@ -31,32 +35,47 @@ class PlainColumns(_Columns):  # type: ignore[misc]
     object in a dictionary of its own. What the row lacks has its default.
     """
 
-    __slots__ = ("_defaults", "_received")
+    __slots__ = ("_received",)
 
-    def __init__(self, table: Any, defaults: Mapping[str, Any], received: Mapping[str, Any]) -> None:
-        """received: the row as it came."""
+    def __init__(self, table: Any, received: dict[str, Any]) -> None:
+        """received: the row as it came. Until it is read it is kept as bytes, in a fifth of the memory.
+
+        It is emptied, so that the rows of a large update reuse the memory of the message.
+        """
         super().__init__(table)
-        self._defaults = defaults
-        self._received: Mapping[str, Any] | None = received
+        self._received: bytes | None = marshal.dumps(received)
+        received.clear()
 
     def plain(self, name: str) -> Any:
         """A column's value. Raises KeyError where there is none of this name."""
-        if self._received is not None:
-            self._read(self._received)
+        received = self._received
+        if received is not None:
+            self._read(marshal.loads(received))  # noqa: S302  # this process has made these bytes
         value = dict.get(self, name, self)
-        return self._defaults[name] if value is self else value
+        if type(value) is bytes:
+            self._take(name, marshal.loads(value))  # noqa: S302
+            value = dict.get(self, name, self)
+        return self._table.defaults[name] if value is self else value
 
     def _read(self, received: Mapping[str, Any]) -> None:
-        kinds, refused = self._table.kinds, self._table.refused
+        """Large sets stay bytes until they are asked for: a topology's row refers to all of its parts."""
         for name, value in received.items():
-            try:
-                dict.__setitem__(self, name, _received(kinds[name], value))
-            except _INVALID:
-                column = name if name in kinds else ""
-                if column not in refused:  # a remote machine may send any number of them, of any length
-                    refused.add(column)
-                    LOG.warning("column %.60s of table %s cannot be %.200r", name, self._table.name, value)
+            if type(value) is list and len(value) == 2 and type(value[1]) is list and len(value[1]) > LARGE:
+                dict.__setitem__(self, name, marshal.dumps(value))
+            else:
+                self._take(name, value)
         self._received = None  # not before: another thread may read this row, too
+
+    def _take(self, name: str, value: Any) -> None:
+        kinds, refused = self._table.kinds, self._table.refused
+        try:
+            dict.__setitem__(self, name, _received(kinds[name], value))
+        except _INVALID:
+            dict.pop(self, name, None)
+            column = name if name in kinds else ""
+            if column not in refused:  # a remote machine may send any number of them, of any length
+                refused.add(column)
+                LOG.warning("column %.60s of table %s cannot be %.200r", name, self._table.name, value)
 
     def __getitem__(self, name: str) -> Datum:
         return _datum(self._table.columns[name].type, self.plain(name))
@@ -88,12 +107,35 @@ def _datum(kind: Any, value: Any) -> Datum:
     return Datum(kind, dict.fromkeys(Atom(key, one) for one in ((value,) if kind.is_scalar() else value)))
 
 
+_OF_TRANSACTIONS = frozenset({"_changes", "_mutations", "_prereqs"})
+"""Dictionaries of a row for what a transaction does to it: ovs/db/idl.py. `_changes` None: it is deleted."""
+
+
+def _committed(row: Any) -> PlainColumns | None:
+    """The columns of a row that no transaction has touched, else None."""
+    own = row.__dict__
+    data = own["_data"]
+    untouched = own.get("_changes", _NOTHING) == _NOTHING and not own.get("_mutations")
+    return data if untouched and type(data) is PlainColumns else None
+
+
+_NOTHING: Mapping[str, Any] = {}
+
+
 class QuickRow(idl.Row):  # type: ignore[misc]
     """Reads a value at once where no transaction has touched the row."""
 
+    def __init__(self, replica: Any, table: Any, uuid: UUID, data: Any, persist_uuid: bool = False) -> None:
+        """As ovs' own, without `_OF_TRANSACTIONS`: each is made when a transaction asks for it."""
+        own = self.__dict__  # one by one, so that all rows share their keys: PEP 412
+        own["uuid"], own["_idl"], own["_table"] = uuid, replica, table
+        own["_data"], own["_persist_uuid"] = data, persist_uuid
+
     def __getattr__(self, name: str) -> Any:
-        data = self._data
-        if type(data) is not PlainColumns or self._changes is None or self._changes or self._mutations:
+        if name in _OF_TRANSACTIONS:
+            return self.__dict__.setdefault(name, {})
+        data = _committed(self)
+        if data is None:
             return super().__getattr__(name)
         try:
             value = data.plain(name)
@@ -131,8 +173,8 @@ class QuickRow(idl.Row):  # type: ignore[misc]
 
 def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
     """Several columns of a row, none of which refers to others: what `getattr` gives for each."""
-    data = row._data
-    if type(data) is not PlainColumns or row._changes is None or row._changes or row._mutations:
+    data = _committed(row)
+    if data is None:
         return {name: getattr(row, name) for name in names}
     found = {}
     for name in names:
@@ -169,7 +211,7 @@ class QuickParser:
             table.kinds = {name: column.type for name, column in table.columns.items()}
             table.refused = set[str]()
             table.defaults = {name: _default(kind) for name, kind in table.kinds.items()}
-        row.__dict__["_data"] = PlainColumns(table, table.defaults, row_json)
+        row.__dict__["_data"] = PlainColumns(table, row_json)
         # A new row is a change also where all of its columns have their defaults: then nothing of them came.
         return True
 
