@@ -230,7 +230,7 @@ class Stage:
         if self.inbound:
             yield open_to_all(number, mark)
 
-    def rule(self, rule: AclRule, number: int) -> Iterator[Flow]:
+    def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
         """The flows of a rule of the set with this number."""
         return flows_of_rule(self.side, rule, number)
 
@@ -263,13 +263,13 @@ def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
         yield continue_in(FROM.next, reply, registers, in_port=packet.register(OUT_PORT))
 
 
-def _of_rule(rule: AclRule, number: int) -> tuple[Flow, ...]:
+def _of_rule(rule: AclRule, number: int) -> tuple[Entry, ...]:
     """The flows of a rule, compiled once for all bridges."""
     return _latest(rule.owner, rule.position, number)(rule, number)
 
 
 @lru_cache(maxsize=16384)
-def _latest(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Flow, ...]]:
+def _latest(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
     """What was compiled for a place in an ACL. A changed rule replaces the former one's flows."""
     return Latest(lambda rule, number: tuple((TO if rule.inbound else FROM).rule(rule, number)))
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
-from typing import NamedTuple
+from itertools import product
+from typing import NamedTuple, cast
 
-from vswitchctl.model.flow import Flow
-from vswitchctl.model.switch import AclRule, AddressTerm
+from vswitchctl.model.flow import Entry
+from vswitchctl.model.switch import AclRule
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, conjunction, load
 from vswitchctl.pipeline.cookies import cookie
@@ -46,6 +48,10 @@ VALUES: frozenset[Field | Bits] = frozenset(
 SHAPES_KEPT = 4096
 """Maximum number of cached templates. Port ranges have up to 16 masks, which are part of a shape."""
 
+_SET = Var("set")
+_CLAUSES = {position: conjunction(Var("conjunction"), position, 2) for position in (1, 2)}
+_DENY, _REJECT, _LOG = load(DENIED, 1), load(REJECTED, 1), punt(Opcode.LOG)
+
 
 class Side(NamedTuple):
     """The tables of the rules for one direction: acl, and those where packets continue.
@@ -59,23 +65,45 @@ class Side(NamedTuple):
     peer: dict[int, Field]
 
 
-def flows_of_rule(side: Side, rule: AclRule, number: int) -> Iterator[Flow]:
+class _Terms(NamedTuple):
+    """Addresses or ports of a rule with the same field and mask: their flows are made at once.
+
+    match: has the field with the value 0. field: None where the rule names none, and so has one flow.
+    """
+
+    match: Match
+    field: Field | None = None
+    values: Sequence[int] = (0,)
+
+
+def flows_of_rule(side: Side, rule: AclRule, number: int) -> Iterator[Entry]:
     """The flows of a rule: a conjunctive match for several peers and several ports, else one per pair."""
     write = _Writer(side, rule, number)
     for family in rule.families_apart:
         base = _base(rule, family)
         peers = _peers(rule, family, side.peer)
         ports = _ports(rule)
-        if len(peers) > 1 and len(ports) > 1:
+        if _count(peers) > 1 and _count(ports) > 1:
             for position, clauses in enumerate((peers, ports), 1):
-                for clause in clauses:
-                    yield write.clause({**base, **clause}, position)
-        else:
-            for peer in peers:
-                for port in ports:
-                    yield from write.verdict({**base, **peer, **port})
+                for terms in clauses:
+                    yield from write.clause(base, terms, position)
+            continue
+        for few, many in product(ports, peers) if _count(peers) > 1 else product(peers, ports):
+            yield from write.verdict({**base, **_first(few)}, many)
     if write.conjunctive:
-        yield from write.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)})
+        yield from write.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
+
+
+def _count(some: Iterable[_Terms]) -> int:
+    return sum(len(terms.values) for terms in some)
+
+
+def _first(terms: _Terms) -> Match:
+    """The match of terms that have one value."""
+    if terms.field is None:
+        return terms.match
+    _, mask = cast("tuple[int, int]", terms.match[terms.field])
+    return {**terms.match, terms.field: (terms.values[0], mask)}
 
 
 class _Writer:
@@ -87,73 +115,53 @@ class _Writer:
         self._number = number
         self._priority = (STATEFUL if rule.stateful else STATELESS) - rule.position
         self._cookie = cookie(rule.owner, rule.place)
-        self._templates: dict[tuple[object, ...], Template] = {}
         self.conjunctive = False
 
-    def verdict(self, match: Match) -> Iterator[Flow]:
-        """One flow; three where only packets that open a connection are logged."""
+    def verdict(self, base: Match, terms: _Terms) -> Iterator[Entry]:
+        """One flow for each term; three where only packets that open a connection are logged."""
+        match = {**base, **terms.match}
         if self._rule.logs_opening:
             value, mask = f.CT_VALID if f.CT_STATE in match else (0, 0)
             new: Match = {**match, f.CT_STATE: (value | NEW, mask | NEW)}
             for tracked in (0, 1):
-                yield self._verdict(
-                    {**new, f.CT_MARK: (tracked << KNOWN.offset, 1 << KNOWN.offset)}, log=not tracked
-                )
-            yield self._verdict({**match, f.CT_STATE: (value, mask | NEW)}, log=False)
+                marked: Match = {**new, f.CT_MARK: (tracked << KNOWN.offset, 1 << KNOWN.offset)}
+                yield from self._flows(marked, terms, *self._outcome(log=not tracked))
+            later: Match = {**match, f.CT_STATE: (value, mask | NEW)}
+            yield from self._flows(later, terms, *self._outcome(log=False))
         else:
-            yield self._verdict(match, log=self._rule.log)
-
-    def _verdict(self, match: Match, log: bool) -> Flow:
-        return self._flow(match, ("verdict", log), lambda: self._outcome(log))
+            yield from self._flows(match, terms, *self._outcome(log=self._rule.log))
 
     def _outcome(self, log: bool) -> tuple[list[Action], Table | None]:
         side, rule = self._side, self._rule
-        actions: list[Action] = [load(DENIED, 1)] if rule.stateful and not rule.allow else []
+        actions: list[Action] = [_DENY] if rule.stateful and not rule.allow else []
         goto: Table | None = side.next if rule.allow else None
         if rule.reject:
-            actions.append(load(REJECTED, 1))
+            actions.append(_REJECT)
         if log:
-            actions.append(punt(Opcode.LOG))
+            actions.append(_LOG)
         if rule.stateful or rule.reject:
             goto = side.commit
         return actions, goto
 
-    def clause(self, match: Match, position: int) -> Flow:
+    def clause(self, base: Match, terms: _Terms, position: int) -> Iterable[Entry]:
         self.conjunctive = True
-        return self._flow(
-            match,
-            ("clause", position),
-            lambda: ([conjunction(Var("conjunction"), position, 2)], None),
-            conjunction=self._rule.conjunction,
-        )
+        match, number = {**base, **terms.match}, self._rule.conjunction
+        return self._flows(match, terms, [_CLAUSES[position]], None, conjunction=number)
 
-    def _flow(
-        self,
-        match: Match,
-        kind: tuple[object, ...],
-        outcome: Callable[[], tuple[list[Action], Table | None]],
-        **more: int,
-    ) -> Flow:
-        """kind: what `outcome` depends on. more: variables of its actions."""
-        values = {"set": self._number}
-        shape: list[object] = [kind]
+    def _flows(
+        self, match: Match, terms: _Terms, actions: list[Action], goto: Table | None, **values: int
+    ) -> Iterable[Entry]:
+        """values: of the variables of the actions."""
+        shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
         for target, wanted in match.items():
             if target in VALUES and isinstance(wanted, tuple) and isinstance(wanted[0], int):
+                shape[target] = Var(target.name), wanted[1]
                 values[target.name] = wanted[0]
-                shape += target.name, wanted[1]
-            else:
-                shape += target.name, wanted
-        key = tuple(shape)
-        if key not in self._templates:
-            self._templates[key] = self._template(match, *outcome())
-        return self._templates[key](self._cookie, **values, **more, priority=self._priority)
-
-    def _template(self, match: Match, actions: list[Action], goto: Table | None) -> Template:
-        full_match: dict[Field | Bits, MatchValue] = {ACL_SET: Var("set"), **match}
-        for target, wanted in match.items():
-            if target in VALUES and isinstance(wanted, tuple):
-                full_match[target] = (Var(target.name), wanted[1])
-        return _shape(self._side.acl, tuple(full_match.items()), tuple(actions), goto)
+        template = _shape(self._side.acl, tuple(shape.items()), tuple(actions), goto)
+        values |= {"set": self._number, "priority": self._priority}
+        if terms.field is None:
+            return (template(self._cookie, **values),)
+        return template.each(self._cookie, terms.field.name, terms.values, **values)
 
 
 @lru_cache(maxsize=SHAPES_KEPT)
@@ -188,19 +196,23 @@ def _icmp_type(rule: AclRule) -> dict[Field | Bits, MatchValue]:
     return {ICMP_TYPES[rule.protocol]: rule.icmp_type}
 
 
-def _peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[Match]:
+def _peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]:
     if rule.peers is None:
-        return [{}]
-    return [_peer(term, fields) for term in rule.peers if term.family in (0, family)]
+        return [_Terms({})]
+    alike = defaultdict[tuple[int, int], list[int]](list)
+    for term in rule.peers:
+        if term.family in (0, family):
+            alike[term.family, term.mask].append(term.value)
+    return [_Terms({fields[of]: (0, mask)}, fields[of], values) for (of, mask), values in alike.items()]
 
 
-def _peer(term: AddressTerm, fields: dict[int, Field]) -> Match:
-    return {fields[term.family]: (term.value, term.mask)}
-
-
-def _ports(rule: AclRule) -> list[Match]:
+def _ports(rule: AclRule) -> list[_Terms]:
     if rule.ports is None or rule.protocol is None:
-        return [{}]
-    if rule.stateful:
-        return [{**_of_connection(rule.protocol), f.CT_TP_DST: pair} for pair in rule.ports]
-    return [{PORTS[rule.protocol]: pair} for pair in rule.ports]
+        return [_Terms({})]
+    alike = defaultdict[int, list[int]](list)
+    for value, mask in rule.ports:
+        alike[mask].append(value)
+    base, field = (
+        (_of_connection(rule.protocol), f.CT_TP_DST) if rule.stateful else ({}, PORTS[rule.protocol])
+    )
+    return [_Terms({**base, field: (0, mask)}, field, values) for mask, values in alike.items()]

@@ -56,7 +56,7 @@ from vswitchctl.pipeline.fields import (
     VLAN_VID,
     Field,
 )
-from vswitchctl.pipeline.layout import joined
+from vswitchctl.pipeline.layout import Layout
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.pipeline.registers import FLOOD_PART, LEARN, MESH, NETWORK, NO_FLOOD, OUT_PORT, Bits
 from vswitchctl.pipeline.registers import FLOODED as COPIED
@@ -345,10 +345,17 @@ def _way(port: SwitchPort) -> Table:
 @lru_cache(maxsize=COPIES_KEPT)
 def _copy(port: int, by: Table, limited: bool) -> Action:
     """One copy of a flood. limited: by a meter, on this bridge or the next."""
-    to, after = load(OUT_PORT, port), resubmit(by)
     if limited:
-        return apart(to, after)
-    return Action("copy", tuple(joined((*to.parts, *after.parts))), to.sets, by)
+        return apart(load(OUT_PORT, port), resubmit(by))
+    layout, sets = _copy_layout(by)
+    return Action("copy", (layout.one((port,)),), sets, by)
+
+
+@cache
+def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
+    """The actions of a copy with the port as a variable, and what they set."""
+    to = load(OUT_PORT, Var("port"))
+    return Layout((*to.parts, *resubmit(by).parts), ("port",)), to.sets
 
 
 def _network(network: SwitchNetwork, copies: _Copies) -> Iterator[Flow]:

@@ -232,3 +232,17 @@ def test_register_bits_do_not_overlap() -> None:
     for bits in REGISTERS.values():
         assert not taken.get(bits.field.name, 0) & bits.mask, bits.name
         taken[bits.field.name] = taken.get(bits.field.name, 0) | bits.mask
+
+
+@given(st.lists(st.integers(0, 2**48 - 1), max_size=5))
+def test_flows_for_each_value_are_those_made_one_by_one(macs: list[int]) -> None:
+    assert list(LOOKUP.each(7, "mac", macs, network=5, port=9)) == [
+        LOOKUP(7, network=5, mac=mac, port=9) for mac in macs
+    ]
+
+
+def test_each_refuses_a_value_that_is_too_wide_and_a_variable_of_actions() -> None:
+    with pytest.raises(InternalError, match="does not fit"):
+        LOOKUP.each(7, "mac", [1, 1 << 48], network=5, port=9)
+    with pytest.raises(InternalError, match="'port' is not a variable of the match alone"):
+        LOOKUP.each(7, "port", [1, 2], network=5, mac=1)

@@ -224,6 +224,24 @@ class Template(_Filled):
         data = self._layout.one(row)
         return Flow(data[: self._key_size], data[self._key_size :])
 
+    def each(self, cookie: int, name: str, column: Sequence[int], **values: int) -> Iterable[Entry]:
+        """A flow for each value of one variable, which only the match has; they share the bytes of the rest.
+
+        Raises InternalError on a variable missing, unknown or too wide.
+        """
+        if name in self._outside_match:
+            raise InternalError(f"{self._tables}: '{name}' is not a variable of the match alone")
+        values[name] = reduce(or_, column, 0)
+        _, shared = self(cookie, **values)
+        row = zip(self._names, self._row(cookie, values), strict=True)
+        columns = [column if one == name else (value,) * len(column) for one, value in row]
+        return [(data[: self._key_size], shared) for data in self._layout.many(columns, len(column))]
+
+    @cached_property
+    def _outside_match(self) -> frozenset[str]:
+        numbers = (part for part in self.parts[1] if isinstance(part, Number))
+        return frozenset(term.var for part in numbers for term in part.terms)
+
     def rows(self, rows: Iterable[tuple[int, ...]]) -> FlowTable:
         """Many flows: each row is the cookie and then the variables in declared order."""
         columns = list(zip(*rows, strict=True))
