@@ -13,7 +13,7 @@ DERIVED = "02:"
 def derived_mac(topology: str, end: str) -> str:
     """A stable MAC for an endpoint."""
     digest = hashlib.blake2b(f"{topology}/{end}".encode(), digest_size=5).digest()
-    return DERIVED + ":".join(f"{octet:02x}" for octet in digest)
+    return DERIVED + digest.hex(":")
 
 
 def gateway_mac(topology: str, network: str) -> str:

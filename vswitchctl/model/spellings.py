@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
+from socket import AF_INET, AF_INET6, inet_ntop, inet_pton
 from typing import Any, Final
 
 from pydantic import BaseModel, BeforeValidator, ValidationInfo
@@ -33,7 +34,35 @@ def _clean(value: str, info: ValidationInfo) -> str:
     raise ValueError(f"an IPv6 zone, which means nothing in a topology; write {without}")
 
 
+_HOST_BITS: Final = {
+    family: {str(length): (1 << bits - length) - 1 for length in range(bits + 1)}
+    for family, bits in ((AF_INET, 32), (AF_INET6, 128))
+}
+"""By prefix length, as it is written."""
+
+
+def as_numbers(text: str) -> tuple[int, int] | None:
+    """Address and host mask of '10.1.0.11/24' where `ipaddress` would write it just so; else None.
+
+    Most addresses are, and this takes a tenth of its time. Both write IPv6 as RFC 5952 says, except that
+    inet_ntop(3) ends some addresses with four decimal parts.
+    """
+    address, _, length = text.partition("/")
+    family = AF_INET6 if ":" in address else AF_INET
+    host_bits = _HOST_BITS[family].get(length)
+    if host_bits is None or (family == AF_INET6 and "." in address):
+        return None
+    try:
+        packed = inet_pton(family, address)
+    except (OSError, ValueError):
+        return None
+    return (int.from_bytes(packed, "big"), host_bits) if inet_ntop(family, packed) == address else None
+
+
 def _typed_subnet(value: str, info: ValidationInfo, what: str) -> str:
+    numbers = as_numbers(value)
+    if numbers is not None and not numbers[0] & numbers[1]:
+        return value
     text = _clean(value, info)
     try:
         network = ip_network(text)
@@ -89,6 +118,8 @@ def is_auto(value: Any) -> bool:
 
 
 def interface_address(value: str, info: ValidationInfo) -> str:
+    if as_numbers(value) is not None:
+        return value
     text = _clean(value, info)
     if text.lower() in ("any", "dhcp", "dhcp4", "dhcp6", "dynamic", "slaac"):
         raise ValueError("not an address; write auto, and one is chosen and kept")

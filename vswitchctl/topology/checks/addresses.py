@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
+from itertools import pairwise
 
+from vswitchctl.model.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.mtu import network_mtus
@@ -18,6 +20,10 @@ IPV6_MIN_MTU = 1280
 AnyInterface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 AnyNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 AnyAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+
+_SPECIAL = tuple(map(ipaddress.ip_network, ("0.0.0.0/32", "127.0.0.0/8", "224.0.0.0/4", "::/80", "ff00::/8")))
+"""They hold all that `_is_special` finds: in ::/80 also IPv4-mapped addresses, from Python 3.13 on."""
 
 
 @lru_cache(maxsize=4096)
@@ -67,12 +73,18 @@ def interface_addresses(subject: Subject) -> Iterator[Issue]:
 
     One check for all of it: parsing an address takes longer than checking it.
     """
-    seen: dict[tuple[str, AnyAddress], str] = {}
+    seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
-        subnets, own = _subnets(subject, placed), tuple(_addresses(placed))
-        for address, path in own:
+        name, network = placed.interface.network, subject.network(placed.interface.network)
+        keys = dict.fromkeys([(name, text.partition("/")[0]) for text in placed.interface.ip], placed.end)
+        is_unique = len(keys) == len(placed.interface.ip) and seen.keys().isdisjoint(keys)
+        if is_unique and network is not None and _are_inside(placed.interface.ip, network.subnets):
+            seen.update(keys)
+            continue
+        subnets = _subnets(subject, placed)
+        for (address, path), text in zip(_addresses(placed), placed.interface.ip, strict=True):
             ip = address.ip
-            key = (placed.interface.network, ip)
+            key = (name, text.partition("/")[0])  # the model has one spelling of each
             if key in seen:
                 message = f"address {ip} is that of '{seen[key]}' in network '{key[0]}' already"
                 yield Issue(path, message, "choose another address")
@@ -85,6 +97,29 @@ def interface_addresses(subject: Subject) -> Iterator[Issue]:
             yield from _edge_of_subnet(address, around or address.network, path)
             if subnets and not ip.is_link_local:
                 yield from _outside_subnets(subject, placed, address, path, around)
+
+
+def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
+    """Whether each is between the first and last address of a usual subnet, and has its prefix length."""
+    usual = _usual_subnets(subnets)
+    for text in addresses:
+        number, host_bits = as_numbers(text) or (0, 0)
+        subnet = 6 if ":" in text else 4, number & ~host_bits, host_bits
+        if subnet not in usual or not 0 < number & host_bits < host_bits:
+            return False
+    return True
+
+
+@lru_cache(maxsize=4096)
+def _usual_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
+    """(version, address, host mask) of each; of none where any overlap, or have special addresses."""
+    subnets = [_network(text) for text in texts]
+    spans = sorted(
+        (one.version, int(one.network_address), int(one.hostmask)) for one in (*subnets, *_SPECIAL)
+    )
+    if any(a[0] == b[0] and a[1] | a[2] >= b[1] for a, b in pairwise(spans)):
+        return frozenset()
+    return frozenset((one.version, int(one.network_address), int(one.hostmask)) for one in subnets)
 
 
 def subnets_disjoint(subject: Subject) -> Iterator[Issue]:
