@@ -10,7 +10,7 @@ from vswitchctl.memo import Latest
 from vswitchctl.model.placement import local_part
 from vswitchctl.model.queue import Guarantee, QueuesSpec
 from vswitchctl.model.state import Facts, OvsState, Owner, Remark
-from vswitchctl.model.topology import Bridge, Topology, Uplink
+from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.topology.current_hosts import expected
 from vswitchctl.topology.guaranteed_rates import (
     NO_QUEUES,
@@ -18,6 +18,7 @@ from vswitchctl.topology.guaranteed_rates import (
     attachments,
     entity_of,
     guaranteed_rate,
+    may_have_queues,
     queue_rate,
     queued_ports,
     unqueued,
@@ -61,8 +62,7 @@ class QueueCompiler:
 def _queues(
     topology: Topology, host: str, home: str, system_datapath: bool, numbers: Mapping[str, int]
 ) -> _Queues:
-    uplinks = (node for node in topology.nodes.values() if type(node) is Uplink)
-    if not topology.qos and all(node.rate is None for node in uplinks):
+    if not may_have_queues(topology):
         return _Queues()
     if not any(guaranteed_rate(topology, end) or queue_rate(topology, end) for end in attachments(topology)):
         return _Queues()

@@ -144,6 +144,16 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
     return WiringCompiler().compile(topology, facts, home)
 
 
+def outer_wiring(
+    topology: Topology, facts: Facts, home: str
+) -> tuple[TunnelEnds | None, tuple[KernelUplink, ...]]:
+    """`ends` and `uplinks` of its `Wiring`. Without hosts and uplinks no device is compiled for that."""
+    if not topology.hosts and Uplink not in set(map(type, topology.nodes.values())):
+        return None, ()
+    wiring = compile_wiring(topology, facts, home)
+    return wiring.ends, wiring.uplinks
+
+
 class WiringCompiler:
     """Incremental compiler of one topology's devices: what does not depend on TAPs is cached."""
 

@@ -8,7 +8,7 @@ from typing import NamedTuple, ParamSpec, TypeVar
 
 from vswitchctl.compiler.libvirt_networks import own_networks
 from vswitchctl.compiler.underlay import UnderlayCompiler, needs_bridge
-from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.compiler.wiring import outer_wiring
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.inventory.declared import find
 from vswitchctl.memo import Latest, same
@@ -237,13 +237,12 @@ class Planner:
         here = self._here(candidate.topology, candidate)
         refuse_bypassed(here, facts.vms)
         refuse_taken_nics(here, intent, facts.vms)
-        wiring = compile_wiring(candidate.topology, facts, candidate.home)
-        ends = wiring.ends
+        ends, uplinks = outer_wiring(candidate.topology, facts, candidate.home)
         is_port = ends is not None and ends.device and needs_bridge(ends)
         underlay = (self._loop.host, ends.device) if ends is not None and is_port else None
         devices = self._loop.netlink
         refuse_loss_of_tc(here, ovs, now.read(devices.ingress_filtered), underlay)
-        refuse_used_uplinks(candidate, wiring.uplinks, ovs, now.read(devices.uses), facts.moved)
+        refuse_used_uplinks(candidate, uplinks, ovs, now.read(devices.uses), facts.moved)
         refuse_uplink_queues(here, facts, ovs, now.read(devices.qdiscs), now.read(devices.speeds))
         refuse_unenforced(here, facts, partial(self._most_meters, ovs, now))
         if not now.was_read:

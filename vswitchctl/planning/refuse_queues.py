@@ -9,7 +9,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.queue import rate_text
 from vswitchctl.model.state import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.guaranteed_rates import QueuedPort, attachments, queued_ports
+from vswitchctl.topology.guaranteed_rates import QueuedPort, attachments, may_have_queues, queued_ports
 
 
 def refuse_uplink_queues(
@@ -24,6 +24,8 @@ def refuse_uplink_queues(
     here: the part of the topology on this host. qdiscs: device -> the kind of qdisc that it was given, for
     what it sends. speeds: of devices, in bit/s, without those that do not report it.
     """
+    if not may_have_queues(here):
+        return
     ends = attachments(here)
     ports = {
         device: port

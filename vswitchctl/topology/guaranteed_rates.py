@@ -12,11 +12,10 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-import networkx as nx
-
 from vswitchctl.model.limits import rate_bits
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Bridge, Qos, Topology, Uplink
+from vswitchctl.topology.components import components
 
 NO_QUEUES = (
     "queues need the kernel datapath ('min_rate', 'mechanism: queue', 'rate' of an uplink): on the userspace "
@@ -83,6 +82,12 @@ def profile_of(topology: Topology, end: str) -> Qos | None:
     return None if interface is None else topology.qos.get(interface.qos or "")
 
 
+def may_have_queues(topology: Topology) -> bool:
+    """False where nothing declares a rate: then no interface needs a look."""
+    uplinks = (node for node in topology.nodes.values() if type(node) is Uplink)
+    return bool(topology.qos) or any(node.rate is not None for node in uplinks)
+
+
 def attachments(topology: Topology) -> Mapping[str, str]:
     """Interface or uplink -> the Open vSwitch bridge that it is linked to."""
     return {
@@ -137,7 +142,7 @@ def entity_of(end: str) -> str:
 
 def unqueued(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Iterator[tuple[str, str]]:
     """(interface or uplink, bridge) where a queue is declared and the bridge's datapath has none."""
-    for end, bridge in attachments(topology).items():
+    for end, bridge in attachments(topology).items() if may_have_queues(topology) else ():
         node = topology.nodes[bridge]
         if not isinstance(node, Bridge) or on_kernel(node):
             continue
@@ -168,10 +173,7 @@ def _routed_domains(topology: Topology) -> Mapping[str, str]:
 
 
 def _representatives(names: Iterable[str], pairs: Iterable[tuple[str, str]]) -> Mapping[str, str]:
-    graph = nx.Graph()
-    graph.add_nodes_from(names)
-    graph.add_edges_from(pairs)
-    return {name: min(group) for group in nx.connected_components(graph) for name in group}
+    return {name: min(group) for group in components(pairs, names) for name in group}
 
 
 def _networks(topology: Topology, end: str) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 import networkx as nx
 
 from vswitchctl.model.topology import LinuxBridge, Topology, split_end
+from vswitchctl.topology.components import components
 from vswitchctl.topology.graph import Wires
 
 
@@ -30,15 +31,13 @@ class Partitions:
         for name, network in self._network.items():
             self._linux[network].append(name)
         self._beside = defaultdict[str, list[str]](list)
-        backbone: nx.Graph = nx.Graph()
-        backbone.add_nodes_from(name for name in links.switches if name not in self._network)
+        backbone = dict.fromkeys(name for name in links.switches if name not in self._network)
+        edges = [(a, b) for a, b, _ in links.trunks if a in backbone and b in backbone]
         for a, b, _ in links.trunks:
-            if a in backbone and b in backbone:
-                backbone.add_edge(a, b)
             for end, other in ((a, b), (b, a)):
                 if end in self._network and end != other:
                     self._beside[end].append(other)
-        self.backbone = _numbered(nx.connected_components(backbone))
+        self.backbone = _numbered(components(edges, backbone))
 
     def part_of(self, network: str) -> Callable[[str], int | None]:
         """Returns a function: switch -> its part; None for a switch that cannot carry the network."""
@@ -85,18 +84,14 @@ class Partitions:
 
         Only then can its frames run through them from one Open vSwitch bridge to another.
         """
-        joined: nx.Graph = nx.Graph()
-        for name in self._linux.get(network, ()):
-            joined.add_node(name)
-            joined.add_edges_from(
-                (name, other) for other in self._beside[name] if other in self._linux[network]
-            )
+        linux = self._linux.get(network, ())
+        edges = ((name, other) for name in linux for other in self._beside[name] if other in linux)
         return any(
             len({(name, other) for name in group for other in self._beside[name] if other in self.backbone})
             > 1
-            for group in nx.connected_components(joined)
+            for group in components(edges, linux)
         )
 
 
-def _numbered(parts: Iterable[set[str | int]]) -> Mapping[str | int, int]:
+def _numbered(parts: Iterable[Iterable[str | int]]) -> Mapping[str | int, int]:
     return {member: number for number, part in enumerate(parts) for member in part}

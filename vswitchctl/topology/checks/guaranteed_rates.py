@@ -12,6 +12,7 @@ from vswitchctl.topology.guaranteed_rates import (
     QueuedPort,
     attachments,
     guaranteed_rate,
+    may_have_queues,
     queued_ports,
     unqueued,
 )
@@ -28,7 +29,7 @@ def may_be_kernel(bridge: Bridge) -> bool:
 def guarantees(subject: Subject) -> Iterator[Issue]:
     """Guaranteed rates are enforced somewhere, and together do not exceed the capacity."""
     topology = subject.topology
-    ends = attachments(topology)
+    ends = attachments(topology) if may_have_queues(topology) else {}
     refused = {end for end, _ in unqueued(topology, may_be_kernel)}
     senders = [end for end in ends if end not in refused and guaranteed_rate(topology, end)]
     if not senders:

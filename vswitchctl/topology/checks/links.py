@@ -191,14 +191,13 @@ def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
 
 def linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
     """Linux bridges run without STP here, so a loop of them alone would be an endless broadcast storm."""
+    between = [one for one in subject.wired if type(one.a) is LinuxBridge and type(one.b) is LinuxBridge]
+    if not between:
+        return
     joined: nx.Graph = nx.Graph()
-    for wired in subject.wired:
+    for wired in between:
         a, b = wired.link.ends
-        if (
-            not (isinstance(wired.a, LinuxBridge) and isinstance(wired.b, LinuxBridge))
-            or a == b
-            or joined.has_edge(a, b)
-        ):
+        if a == b or joined.has_edge(a, b):
             continue
         if a in joined and b in joined and nx.has_path(joined, a, b):
             ring = ", ".join(f"'{name}'" for name in nx.shortest_path(joined, a, b))

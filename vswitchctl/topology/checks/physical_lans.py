@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-import networkx as nx
-
 from vswitchctl.model.topology import SEPARATE, Bridge, Lan, Node, Uplink
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.components import components
 from vswitchctl.topology.source import shown
 
 
@@ -96,8 +95,8 @@ def tags_imply_one(subject: Subject) -> Iterator[Issue]:
     If that is wrong, frames between them are lost, which a tunnel would have carried.
     """
     wires, nodes = subject.wires, subject.topology.nodes
-    joined = nx.Graph((a, b) for a, b, _ in wires.trunks)
-    part = {name: number for number, names in enumerate(nx.connected_components(joined)) for name in names}
+    joined = components((a, b) for a, b, _ in wires.trunks)
+    part = {name: number for number, names in enumerate(joined) for name in names}
     told = set[frozenset[str]]()
     for network, lans in wires.lans.items():
         groups = defaultdict[tuple[str, int], list[str]](list)
