@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from vswitchctl.drivers.openflow.channel import drifted
 from vswitchctl.drivers.openflow.observed import (
+    FlowDump,
     MalformedReplyError,
     ObservedFlows,
     add_counts,
@@ -95,6 +96,14 @@ def test_flows_known_before_change_nothing_that_is_read(mods: list[Mod], data: s
     read = parse_flow_stats(bodies, {**sent, **changed, b"gone": b"v"})
     assert read == plain
     assert all(read.owned[key] is value for key, value in sent.items() if key not in changed)
+
+
+@given(st.lists(MOD.filter(lambda mod: mod[1] is not None), max_size=20), st.data())
+def test_a_dump_has_every_flow_and_finds_those_of_owners(mods: list[Mod], data: st.DataObject) -> None:
+    dump = FlowDump(b"".join(map(stats, mods[start : start + 3])) for start in range(0, len(mods), 3))
+    owners = {value[:6] for _, value in mods if value and data.draw(st.booleans())}
+    assert [flow[:2] for flow in dump] == mods
+    assert [flow[:2] for flow in dump.of(owners)] == [mod for mod in mods if (mod[1] or b"")[:6] in owners]
 
 
 @given(st.lists(st.binary(max_size=200), max_size=3))

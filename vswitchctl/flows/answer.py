@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping
+import weakref
+from collections.abc import Callable, Iterator, Mapping
 
 from vswitchctl.flows.dump import FlowReads
 from vswitchctl.flows.names import HostNames
@@ -18,6 +19,7 @@ from vswitchctl.flows.query import (
     in_order,
 )
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.memo import same
 from vswitchctl.model.flow import CountedFlow, FlowKey
 from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.views import FlowView
@@ -34,17 +36,23 @@ class FlowService:
         self._store = store
         self._loop = loop
         self._reads = FlowReads(lambda bridge: loop.at(bridge).openflow.dump(bridge), self.moment)
+        self._names: Callable[[], HostNames | None] = lambda: None
 
     def moment(self) -> tuple[int, int]:
         """Changes with every apply that a caller may know of: number of passes begun, and of passes over."""
         return self._loop.begun(), self._loop.current()[0].number
 
     def names(self) -> HostNames:
-        """Names for the numbers in flows, as of now. Raises Unreachable."""
+        """Names for the numbers in flows, as of now; concurrent queries share them. Raises Unreachable."""
         last, _ = self._loop.current()
         ovs, towards = last.desired.ovs, last.desired.towards
         intent, ofports = self._store.read(), self._loop.ofports()
-        return HostNames(intent, ovs.bridges, ovs.ports, ofports, self._loop.host, towards)
+        names, given = self._names(), (intent, ovs.bridges, ovs.ports, ofports)
+        known = () if names is None else (names.intent, names.bridges, names.ports, names.ofports)
+        if names is None or not same(known, given) or names.towards != towards:
+            names = HostNames(*given, self._loop.host, towards)
+            self._names = weakref.ref(names)
+        return names
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
         """The flows, generated lazily. What can fail fails at once: NotFound, ..."""
@@ -74,7 +82,7 @@ class FlowService:
             for bridge in bridges:
                 whole_tables = {
                     "observed": ((flow.key, flow.value) for flow in dumps.get(bridge, ())),
-                    "desired": last.desired.flows[bridge].whole.items(),
+                    "desired": last.desired.flows[bridge].entries(),
                 }
                 fits = selection.on(bridge, whole_tables.get(query.source))
                 pairs: Iterator[tuple[CountedFlow, Drift]]
@@ -85,8 +93,7 @@ class FlowService:
                 elif query.source == "diff":
                     pairs = differences(last.desired.flows[bridge].whole, dumps[bridge])
                 else:
-                    table = last.desired.flows[bridge].whole
-                    pairs = ((counted(key, value), _AS_IS) for key, value in table.items())
+                    pairs = ((counted(*flow), _AS_IS) for flow in last.desired.flows[bridge].entries())
                 yield from (
                     FoundFlow(bridge, flow, drift) for flow, drift in pairs if fits(flow.key, flow.value)
                 )

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from functools import cached_property
+from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
@@ -72,6 +73,10 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         if count != len(table):
             raise InternalError(f"{count - len(table)} flows have the match of a flow of another part")
         return table
+
+    def entries(self) -> Iterator[Entry]:
+        """Every flow, in the order of `whole`, which is not made for this."""
+        return chain.from_iterable(part.items() for parts in self.apps.values() for part in parts.values())
 
     def free_whole(self) -> None:
         """Free the union, of which a large bridge's takes 10 MB. It is made again on its next use."""

@@ -26,10 +26,13 @@ LEARNED_RULE = 0xFFFF
 """The rule number of flows that the switch makes itself by `learn`: ours, but never desired nor stale."""
 
 
-@lru_cache(maxsize=65536)
-def _base(owner: Owner) -> int:
+def _hashed(owner: Owner) -> int:
     digest = blake2b(owner.text.encode(), digest_size=5).digest()
     return MAGIC | int.from_bytes(digest, "big") << RULE_BITS
+
+
+_base = lru_cache(maxsize=65536)(_hashed)
+"""Of owners that have flows, which many entities do not."""
 
 
 def cookie(owner: Owner, rule: int = 0) -> int:
@@ -87,7 +90,7 @@ def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
         rule.cookie: Owner(topology.name, f"acls/{rule.acl}/{rule.number}")
         for rule in rules_of(topology, places)
     }
-    return {cookie(owner): owner for owner in owners} | rules
+    return {_hashed(owner): owner for owner in owners} | rules
 
 
 def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None:

@@ -5,6 +5,7 @@ Bytes from a switch are untrusted: every length is checked before it is used.
 
 from __future__ import annotations
 
+import zlib
 from array import array
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -110,7 +111,10 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = stop
     if sent:
-        owned = {key: value for key, value in sent.items() if key not in missing} | owned
+        absent, missing = list(missing), {}  # an emptied dictionary keeps its memory
+        owned = sent | owned
+        for key in absent:
+            del owned[key]
     return ObservedFlows(owned, foreign, learned)
 
 
@@ -167,24 +171,29 @@ bytes, match length. The skipped parts are importance and the match type."""
 class FlowDump:
     """Every flow of a bridge with its counters, foreign and learned ones included.
 
-    Holds the switch's bytes and parses flows lazily, on each iteration. Immutable, so it may be shared.
+    Holds the switch's bytes, deflated to about a tenth, and parses flows lazily, on each iteration.
+    Immutable, so it may be shared.
     """
 
     def __init__(self, bodies: Iterable[bytes]) -> None:
-        """Raises MalformedReplyError on invalid lengths."""
-        self._bodies = tuple(bodies)
-        self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("Q"))
-        for number, body in enumerate(self._bodies):
-            for offset in _places(body):
-                self._by_owner[body[offset + 24 : offset + 30]].append(number << 32 | offset)
+        """Takes each as it comes, while the switch lists more. Raises MalformedReplyError."""
+        self._deflated: list[bytes] = []
+        self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
+        for number, body in enumerate(bodies):
+            for owner in {body[offset + 24 : offset + 30] for offset in _places(body)}:
+                self._by_owner[owner].append(number)
+            self._deflated.append(zlib.compress(body, 1))
 
     def __iter__(self) -> Iterator[CountedFlow]:
-        return (_counted(body, offset) for body in self._bodies for offset in _places(body))
+        bodies = map(zlib.decompress, self._deflated)
+        return (_counted(body, offset) for body in bodies for offset in _places(body))
 
     def of(self, owners: Collection[bytes]) -> Iterator[CountedFlow]:
-        """Flows with cookies that begin with one of these 6 bytes, by an index."""
-        places = (place for owner in owners for place in self._by_owner.get(owner, ()))
-        return (_counted(self._bodies[place >> 32], place & 0xFFFFFFFF) for place in places)
+        """Flows with cookies that begin with one of these 6 bytes: an index has the bodies that hold any."""
+        numbers = sorted({number for owner in owners for number in self._by_owner.get(owner, ())})
+        bodies = (zlib.decompress(self._deflated[number]) for number in numbers)
+        places = ((body, offset) for body in bodies for offset in _places(body))
+        return (_counted(body, at) for body, at in places if body[at + 24 : at + 30] in owners)
 
 
 def _counted(body: bytes, offset: int) -> CountedFlow:
