@@ -171,6 +171,20 @@ def test_a_refused_flow_is_named_and_the_rest_applied(watched: Watched, count: i
     assert watched.driver.read("br0").owned == good
 
 
+@pytest.mark.parametrize("count", [10, 2 * program.RUN_OF])
+def test_an_empty_bridge_gets_all_but_what_is_refused_or_too_long(watched: Watched, count: int) -> None:
+    """They are in the first of its bundles, and in the last."""
+    watched.connected()
+    good, steps = lookups(count), list[int]()
+    first, last = (unknown_action(LOOKUP(MARK, network=6, mac=mac, port=1)) for mac in (1, 2))
+    flow = LOOKUP(MARK, network=6, mac=3, port=1)
+    long = {flow.key: flow.value + bytes(0x10000)}
+    failures = watched.driver.apply("br0", first | good | long | last, (), steps.append, blank=True)
+    assert sorted(failure.key for failure in failures) == sorted([*first, *long, *last])
+    assert sum(steps) == count + 3
+    assert watched.driver.read("br0").owned == good
+
+
 def test_flows_refused_at_commit_are_named(watched: Watched) -> None:
     watched.connected()
     good = lookups(3)

@@ -20,14 +20,14 @@ _INSTRUCTIONS = 14
 """Where they begin in a flow's value, see `model.flow`."""
 
 
-def leads_into_zones(key: FlowKey) -> bool:
-    """Whether the flow is of a table from which packets enter a zone."""
-    return table_id(key) in _TABLES
+def into_zones(flows: FlowTable) -> FlowTable:
+    """The flows of tables from which packets enter a zone."""
+    return {key: flows[key] for key in flows if key[0] in _TABLES}
 
 
 def zone_use(key: FlowKey, value: FlowValue) -> ZoneUse | None:
     """The zone that this flow sends packets into, and its user; None for any other flow."""
-    if not leads_into_zones(key):
+    if table_id(key) not in _TABLES:
         return None
     offset = value.find(_LOAD, _INSTRUCTIONS)
     if offset < 0:
@@ -38,7 +38,8 @@ def zone_use(key: FlowKey, value: FlowValue) -> ZoneUse | None:
 
 def zone_uses(flows: FlowTable) -> set[ZoneUse]:
     """Every zone in use, with its interface."""
-    return {use for key, value in flows.items() if (use := zone_use(key, value)) is not None}
+    uses = (zone_use(key, value) for key, value in into_zones(flows).items())
+    return {use for use in uses if use is not None}
 
 
 def without_zones(flows: FlowTable, zones: set[int]) -> FlowTable:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
+from itertools import chain
 from threading import Lock
 
 from vswitchctl.drivers.openflow import ObservedFlows, OpenFlowDriver
@@ -189,15 +190,14 @@ class FlowPass:
             refused = self._openflow.apply(
                 bridge, add, list(delta.remove), progress, counted, blank=whole and not there
             )
-            found = self.replica.read_back(
-                bridge, {*add, *delta.remove}, (*add.values(), *delta.remove.values(), *former)
-            )
+            values = chain(add.values(), delta.remove.values(), former)
+            found = self.replica.read_back(bridge, chain(add, delta.remove), values)
         except RetryableError:  # it may have made them all the same, or make them yet
             self.replica.forget(bridge)
             raise
         for failure in refused:
             self._flow_failed(bridge, failure.key, desired, failure.message)
-        changed = (*add, *delta.remove)
+        changed = chain(add, delta.remove)
         wrong = found != desired and any(found.get(key) != desired.get(key) for key in changed)
         if wrong and not refused and not taken:
             self._bridge_failed(bridge, "flows read back differ from those sent")

@@ -74,7 +74,7 @@ class FlowReplica:
             self._dirty.discard(bridge)
         return self._openflow.read(bridge)
 
-    def read_back(self, bridge: str, keys: Collection[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
+    def read_back(self, bridge: str, keys: Iterable[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
         """Our flows of the bridge after a change to these keys. Raises Unreachable.
 
         values: every value that a flow of these keys had or was to have. A few cookies are read by themselves

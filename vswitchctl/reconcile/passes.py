@@ -34,6 +34,8 @@ def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
     """Compare two keyed states; cost is one look-up per key of either side."""
     if desired == observed:
         return Delta({}, {}, {})
+    if not observed and isinstance(desired, dict):
+        return Delta(desired, {}, {})  # no copy of a new bridge's flows: nothing changes a `Delta`
     add: dict[K, V] = {}
     change: dict[K, tuple[V, V]] = {}
     for key, value in desired.items():

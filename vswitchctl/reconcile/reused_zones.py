@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state import OvsBridgeSpec, Owner
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.zones import ZoneUse, leads_into_zones, without_zones, zone_uses
+from vswitchctl.pipeline.zones import ZoneUse, into_zones, without_zones, zone_uses
 
 
 @dataclass(slots=True)
@@ -39,7 +39,7 @@ class Zones:
         """Zones that missing or changed flows give to an interface that did not have them."""
         if desired == observed:
             return set()
-        entering = ((key, value) for key, value in desired.items() if leads_into_zones(key))
+        entering = into_zones(desired).items()
         return self.not_flushed(zone_uses({key: to for key, to in entering if observed.get(key) != to}))
 
     def not_flushed(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:

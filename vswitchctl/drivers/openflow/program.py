@@ -8,11 +8,11 @@ message with struct.
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import accumulate, chain
+from itertools import chain, islice
 from struct import pack, unpack_from
 from sys import byteorder
 from typing import NamedTuple
@@ -32,7 +32,7 @@ from vswitchctl.drivers.openflow.wire import (
     bundle_control,
 )
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, table_id
+from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 
 _ADD, _DELETE_STRICT = 0, 4
@@ -144,7 +144,8 @@ class _FlowMod:
             head = pack(
                 ">BBHIIHH", VERSION, MessageType.BUNDLE_ADD_MESSAGE, length, 0, bundle, 0, ATOMIC_ORDERED
             )
-        keys, values = (b"".join(filter(None, part)) for part in zip(*mods, strict=True))
+        keys = b"".join([key for key, _ in mods])
+        values = b"".join([value for _, value in mods if value])
         sources: list[tuple[bytes, tuple[_Span, ...]]] = [(keys, self._key_spans)]
         if self._adds:
             sources.append((values, self._value_spans))
@@ -209,60 +210,82 @@ def program(
     blank: the bridge has no flows yet, so it is filled in parts. Raises Unreachable when the session is lost,
     ApplyError when the switch refuses without naming a flow.
     """
-    mods = by_shape(chain(add.items(), ((key, None) for key in remove)))
-    failures = []
-    if any(_length(shape) > LONGEST for shape, _, _ in _runs(mods)):
-        failures = [FlowFailure(mod[0], _TOO_LONG) for mod in mods if message_length(mod) > LONGEST]
-        mods = [mod for mod in mods if message_length(mod) <= LONGEST]
-        progress(len(failures))
-    if blank:
-        # Packets begin in table 0 (OpenFlow 1.4.1 section 5.1). Its flows come last, and at once: else what
-        # allows would hold before what denies, for the longer match is sent later.
-        first = [mod for mod in mods if table_id(mod[0]) == 0] if len(mods) > RUN_OF else []
-        rest = [mod for mod in mods if table_id(mod[0])] if first else mods
-        failures += _run(channel, rest, timeout, progress)
-        mods = first
-    failures += _bundle(channel, mods, timeout)
-    progress(len(mods))
-    return failures
-
-
-def _run(
-    channel: Channel, mods: Sequence[Mod], timeout: float, progress: Callable[[int], None]
-) -> list[FlowFailure]:
-    """Send many bundles in one stream, without waiting in between. A failed bundle is retried by itself."""
-    parts = [mods[start : start + RUN_OF] for start in range(0, len(mods), RUN_OF)]
-    xids = channel.reserve(len(mods) + 2 * len(parts) + 1)
-    ends = list(accumulate((len(part) + 2 for part in parts), initial=xids.start - 1))[1:]
-    channel.send(_stream(parts, xids))
-    failed: set[int] = set()
-    for reply in channel.replies(xids[-1], timeout):
-        part = bisect_left(ends, reply.xid)
-        if reply.kind == MessageType.ERROR and part < len(parts):
-            failed.add(part)
-        elif reply.kind == MessageType.BUNDLE_CONTROL and part < len(parts) and reply.xid == ends[part]:
-            progress(0 if part in failed else len(parts[part]))
+    mods: Iterable[Mod] = chain(add.items(), ((key, None) for key in remove))
     failures: list[FlowFailure] = []
-    for part in sorted(failed):
-        failures += _bundle(channel, parts[part], timeout)
-        progress(len(parts[part]))
+    if blank:
+        fill = _Fill(channel, mods, len(add) + len(remove))
+        failures, mods = fill.run(timeout, progress), fill.last
+    sendable, too_long = _sendable(mods)
+    failures += too_long + _bundle(channel, sendable, timeout)
+    progress(len(sendable) + len(too_long))
     return failures
 
 
-def _stream(parts: Sequence[Sequence[Mod]], xids: range) -> Iterator[bytes | bytearray]:
-    """Messages of each part: open, flow-mods, commit; after all of them a barrier."""
-    xid = xids.start
-    for part in parts:
-        end = xid + len(part) + 1
-        yield b"".join(
-            (
-                bundle_control(xid, xid, Bundle.OPEN_REQUEST),
-                *flow_mods(part, xid + 1, xid),
-                bundle_control(end, xid, Bundle.COMMIT_REQUEST),
+def _sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
+    """The mods in the order of `by_shape`, without those that are too long; and the failures of these."""
+    mods = by_shape(some)
+    if all(_length(shape) <= LONGEST for shape, _, _ in _runs(mods)):
+        return mods, []
+    failures = [FlowFailure(mod[0], _TOO_LONG) for mod in mods if message_length(mod) > LONGEST]
+    return [mod for mod in mods if message_length(mod) <= LONGEST], failures
+
+
+class _Fill:
+    """Sends the flows of an empty bridge as many bundles in one stream, without waiting in between.
+
+    Each is sorted and encoded while the switch applies the one before.
+
+    last: the flows of table 0, which are left for one bundle after all others. Packets begin there (OpenFlow
+    1.4.1 section 5.1): else what allows would hold before what denies, for the longer match is sent later.
+    """
+
+    def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
+        self.last: list[Mod] = []
+        self._channel = channel
+        self._coming = self._without_last(mods) if count > RUN_OF else iter(mods)
+        self._xids = channel.reserve((count // RUN_OF + 1) * (RUN_OF + 2) + 1)
+        self._parts: list[tuple[Sequence[FlowKey], Sequence[FlowValue | None]]] = []
+        self._failures: list[FlowFailure] = []
+
+    def _without_last(self, mods: Iterable[Mod]) -> Iterator[Mod]:
+        for mod in mods:
+            if mod[0][0]:  # its table
+                yield mod
+            else:
+                self.last.append(mod)
+
+    def run(self, timeout: float, progress: Callable[[int], None]) -> list[FlowFailure]:
+        """The flows that were refused. A failed bundle is retried by itself."""
+        self._channel.send(self._stream())
+        progress(len(self._failures))
+        failed: set[int] = set()
+        for reply in self._channel.replies(self._xids[-1], timeout):
+            part, place = divmod(reply.xid - self._xids.start, RUN_OF + 2)
+            if reply.kind == MessageType.ERROR and part < len(self._parts):
+                failed.add(part)
+            elif reply.kind == MessageType.BUNDLE_CONTROL and place == RUN_OF + 1 and part not in failed:
+                progress(len(self._parts[part][0]))
+        for part in sorted(failed):
+            mods = list(zip(*self._parts[part], strict=True))
+            self._failures += _bundle(self._channel, mods, timeout)
+            progress(len(mods))
+        return self._failures
+
+    def _stream(self) -> Iterator[bytes | bytearray]:
+        """Messages of each part: open, flow-mods, commit; after all of them a barrier."""
+        while some := list(islice(self._coming, RUN_OF)):
+            mods, too_long = _sendable(some)
+            self._failures += too_long
+            xid = self._xids[len(self._parts) * (RUN_OF + 2)]
+            self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
+            yield b"".join(
+                (
+                    bundle_control(xid, xid, Bundle.OPEN_REQUEST),
+                    *flow_mods(mods, xid + 1, xid),
+                    bundle_control(xid + RUN_OF + 1, xid, Bundle.COMMIT_REQUEST),
+                )
             )
-        )
-        xid = end + 1
-    yield barrier(xids[-1])
+        yield barrier(self._xids[-1])
 
 
 def _bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowFailure]:
