@@ -8,6 +8,8 @@ node     one endpoint added by a PUT of it alone, with an address that is chosen
 apply    the first change by a PUT of the whole topology, which has to be read and compared whole.
 file     the same change made in the topology's file, and `vswitchctl apply FILE --yes` to its end.
 first    the whole topology applied to an empty host (first_apply_s).
+servers  of `first` and `change`, the processor time of ovsdb-server and ovs-vswitchd; daemon: ours.
+command  a new Python that imports the library of the command line, and does nothing.
 kept_kb  what the memory of the daemon grows by for each change, once it has made as many before.
 ask      the API's answer to a small question, which every change takes anyhow.
 ofctl    ovs-ofctl adds one flow in a bundle: the peer of a change where OVN is not installed.
@@ -25,7 +27,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import platform
 import re
 import statistics
@@ -35,13 +36,15 @@ import tempfile
 import time
 from collections.abc import Callable
 from itertools import count
+from operator import sub
 from pathlib import Path
 from typing import Any
 
 import ovn
-from estate import BRIDGE, NAME, document, file_text, rules
-from scale import resident_kb
+from estate import NAME, document, file_text, rules
 from site_parts import Site, site
+from stand_ins import BRIDGE
+from usage import cpu_seconds, resident_kb
 from watch import END, watched
 
 from vswitchctl.model.intent import PolicyChange
@@ -125,17 +128,24 @@ class Bench:
             sys.exit(f"bench/acl: vswitchctl apply: {called.stdout}{called.stderr}")
 
     def kept_kb(self, changes: int) -> float:
-        """KB of this process, which the daemon is a part of, for each change."""
+        """KB of the daemon for each change."""
         before = 0
         for _ in range(2):
-            before = resident_kb(os.getpid())
+            before = resident_kb(self.site.daemon)
             for _ in range(changes):
                 self.change()
-        return (resident_kb(os.getpid()) - before) / changes
+        return (resident_kb(self.site.daemon) - before) / changes
 
     def ofctl(self) -> None:
         """A flow of a table that is not ours, the same one each time."""
         self.site.switch.run("ovs-ofctl", "-O", "OpenFlow14", "--bundle", "add-flow", BRIDGE, FOREIGN)
+
+    def spent(self) -> tuple[float, float]:
+        """Processor seconds so far: of the daemon, and of ovsdb-server and ovs-vswitchd."""
+        return cpu_seconds(self.site.daemon), cpu_seconds(*self.site.servers)
+
+    def start_command(self) -> None:
+        subprocess.run([sys.executable, "-c", "import typer"], check=True)
 
     def read_yaml(self) -> None:
         subprocess.run([sys.executable, "-c", READ_YAML, str(self.file)], check=True)
@@ -172,12 +182,16 @@ def timed(work: Callable[[], object], rounds: int, before: Callable[[], object] 
 def measure(ports: int, rounds: int, applies: int, changes: int) -> dict[str, Any]:
     with site() as running:
         bench = Bench(running, ports)
-        began = time.perf_counter()
+        began, spent = time.perf_counter(), bench.spent()
         bench.put(bench.topology)
         found: dict[str, Any] = {"first_apply_s": time.perf_counter() - began}
+        found["first_daemon_s"], found["first_servers_s"] = map(sub, bench.spent(), spent)
         found["flows"] = running.client.hosts()[0].flows
         found["ask_ms"] = timed(bench.ask, rounds)
+        spent = bench.spent()
         found["change_ms"] = timed(bench.change, rounds)
+        each = (1000 * seconds / (rounds + 1) for seconds in map(sub, bench.spent(), spent))
+        found["change_daemon_ms"], found["change_servers_ms"] = each
         found["flow_mods"] = bench.flow_mods(bench.change, len(rules(3)))
         bench.take_away()
         found["insert_flow_mods"] = bench.flow_mods(bench.insert, 1)
@@ -187,6 +201,7 @@ def measure(ports: int, rounds: int, applies: int, changes: int) -> dict[str, An
         found["apply_ms"] = timed(bench.apply, applies)
         found["file_ms"] = timed(bench.apply_file, applies, bench.edit)
         found["yaml_ms"] = timed(bench.read_yaml, applies)
+        found["command_ms"] = timed(bench.start_command, applies)
         found["ofctl_ms"] = timed(bench.ofctl, rounds)
         if changes:
             found["kept_kb"] = bench.kept_kb(changes)

@@ -8,8 +8,10 @@ stream     every flow as NDJSON, and what the daemon's memory grew by meanwhile.
 small      GET /tenants and of one ACL, in turn, while the whole topology is applied again and again
            with another rule; and the same while nothing else goes on.
 
-Clients are a process of their own, as the daemon's are. Times are medians of rounds taken in turn, but for
-small_read_p99_ms. The last line is one JSON object.
+rss_mb     the most memory that the daemon had in all of this; rss_empty_mb: before it had a topology.
+
+The daemon is a process of its own, and so is the client of small reads. Times are medians of rounds taken
+in turn, but for small_read_p99_ms. The last line is one JSON object.
 """
 
 from __future__ import annotations
@@ -18,13 +20,12 @@ import argparse
 import json
 import multiprocessing
 import platform
-import resource
 import statistics
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from dataclasses import replace
 from functools import cached_property
@@ -32,11 +33,12 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from estate import BRIDGE, NAME, estate, rules
+from estate import NAME, estate, rules
 from site_parts import Site, site
+from stand_ins import BRIDGE
+from usage import resident_kb
 
 from vswitchctl.cli.common.client import Client
-from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
@@ -48,18 +50,6 @@ SMALL_READS = 500
 RULE = len(rules(3))
 ASKED = {"fields": "table,words,packets,source", "acl": "acl3", "rule": str(RULE)}
 SMALL = ("/tenants", f"/topologies/{NAME}/acls/acl3")
-
-
-class Reads:
-    """Counts reads of the switch."""
-
-    def __init__(self, dump: Callable[[str], Iterable[CountedFlow]]) -> None:
-        self._dump = dump
-        self.count = 0
-
-    def __call__(self, bridge: str) -> Iterable[CountedFlow]:
-        self.count += 1
-        return self._dump(bridge)
 
 
 def connected(socket: Path) -> httpx.Client:
@@ -142,8 +132,8 @@ def timed(works: dict[str, Callable[[], object]], rounds: int) -> dict[str, floa
     return {name: statistics.median(found[1:]) for name, found in times.items()}
 
 
-def peak_mb() -> int:
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
+def peak_mb(running: Site) -> int:
+    return resident_kb(running.daemon, "VmHWM") // 1024
 
 
 def main() -> None:
@@ -155,14 +145,13 @@ def main() -> None:
     parser.add_argument("--reads", type=int, default=SMALL_READS, help="small ones, of each kind")
     parser.add_argument("--parallel", type=int, default=PARALLEL, help=f"queries at once, at most {PARALLEL}")
     arguments = parser.parse_args()
-    reads = Reads(lambda bridge: ())
     spawn = multiprocessing.get_context("spawn")
     with (
         ProcessPoolExecutor(1, mp_context=spawn) as clients,
-        site(lambda loop: _counting(loop, reads)) as running,
+        site() as running,
         connected(running.socket) as http,
     ):
-        figures = _measure(Bench(running, http), running, clients, reads, arguments)
+        figures = _measure(Bench(running, http), running, clients, arguments)
     ratios = {
         "query_vs_ofctl": round(figures["query_ms"] / figures["ofctl_ms"], 3),
         "small_read_vs_idle": round(figures["small_read_ms"] / figures["small_read_idle_ms"], 3),
@@ -171,28 +160,23 @@ def main() -> None:
     print(json.dumps({"bench": "api", "figures": figures, "ratios": ratios}))
 
 
-def _counting(loop: Any, reads: Reads) -> None:
-    reads._dump = loop.openflow.dump
-    loop.openflow.dump = reads
-
-
 def _measure(
-    bench: Bench, running: Site, clients: ProcessPoolExecutor, reads: Reads, asked: argparse.Namespace
+    bench: Bench, running: Site, clients: ProcessPoolExecutor, asked: argparse.Namespace
 ) -> dict[str, Any]:
-    applied = estate(asked.ports)
+    applied, empty = estate(asked.ports), peak_mb(running)
     _apply(running, applied)
-    figures: dict[str, Any] = {"flows": running.client.hosts()[0].flows}
+    figures: dict[str, Any] = {"flows": running.client.hosts()[0].flows, "rss_empty_mb": empty}
     works: dict[str, Callable[[], object]] = {
         "ofctl": bench.ofctl, "query": bench.query, "match": bench.match,
     }  # fmt: skip
     figures |= {f"{name}_ms": round(found, 1) for name, found in timed(works, asked.rounds).items()}
-    before = reads.count
+    before = running.reads()
     figures["parallel_ms"] = round(clients.submit(parallel, running.socket, asked.parallel).result(), 1)
-    figures[f"reads_per_{asked.parallel}_queries"] = reads.count - before
-    resting = peak_mb()
+    figures[f"reads_per_{asked.parallel}_queries"] = running.reads() - before
+    resting = peak_mb(running)
     if bench.stream() < figures["flows"]:
         sys.exit("bench/api: the stream lacks flows")
-    figures["stream_grew_mb"] = peak_mb() - resting
+    figures["stream_grew_mb"] = peak_mb(running) - resting
     idle = clients.submit(small_reads, running.socket, asked.reads).result()
     figures["small_read_idle_ms"] = round(statistics.median(idle), 1)
     figures["small_read_idle_p99_ms"] = p99(idle)
@@ -201,7 +185,7 @@ def _measure(
         "small_read_ms": round(statistics.median(times), 1),
         "small_read_p99_ms": p99(times),
         "applies_meanwhile": applies,
-        "rss_mb": peak_mb(),
+        "rss_mb": peak_mb(running),
     }
 
 

@@ -24,7 +24,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from estate import BRIDGE, NETWORKS, RULES, estate, stored
+from estate import NETWORKS, RULES, estate, stored
+from stand_ins import BRIDGE
 
 from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, provisional
 from vswitchctl.model.flow import FlowTable

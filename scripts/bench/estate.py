@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from stand_ins import BRIDGE
+
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 
-BRIDGE = "br0"
 NAME = "estate"
 NETWORKS, RULES = 10, 20
 """Networks, each of its own tenant with an ACL of its own; and rules of each ACL."""

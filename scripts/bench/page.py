@@ -27,7 +27,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from playwright.sync_api import Browser, sync_playwright
-from scale import resident_kb, running, settings_of, until
+from scale import running, settings_of, until
+from usage import resident_kb
 from worlds import HOSTS, database, store
 
 from vswitchctl.daemon import launch

@@ -34,6 +34,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from usage import resident_kb
 from worlds import HOSTS, PORTS, Database, database, select, store, world
 
 from vswitchctl.cli.common.client import Client
@@ -162,11 +163,6 @@ def measure(there: Database, hosts: int, settings: Settings, rounds: int) -> dic
     found["server_rss_mb"] = resident_kb(there.pid) / 1024
     found["write_ms"] = write_seconds(there, hosts) * 1000
     return found
-
-
-def resident_kb(pid: int) -> int:
-    status = Path(f"/proc/{pid}/status").read_text()
-    return next(int(line.split()[1]) for line in status.splitlines() if line.startswith("VmRSS:"))
 
 
 def write_seconds(there: Database, hosts: int) -> float:

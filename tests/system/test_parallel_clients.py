@@ -6,7 +6,7 @@ import multiprocessing
 import re
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -32,18 +32,6 @@ GROWTH_MB = 256
 """One read of the switch is shared and let go: it takes some 50 MB. Sixty at once would take gigabytes."""
 
 
-class Reads:
-    """Counts reads of the switch."""
-
-    def __init__(self, dump: Callable[[str], Any]) -> None:
-        self._dump = dump
-        self.count = 0
-
-    def __call__(self, bridge: str) -> Any:
-        self.count += 1
-        return self._dump(bridge)
-
-
 @pytest.fixture
 def parts(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     """The benches' daemon, whose ports are numbers: devices of so many would take ovs-vswitchd hours."""
@@ -51,13 +39,13 @@ def parts(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     import site_parts
 
     yield site_parts
-    for name in ("site_parts", "estate"):
+    for name in ("site_parts", "estate", "stand_ins"):
         sys.modules.pop(name, None)
 
 
-def memory(what: str) -> int:
-    """This process' VmRSS or VmHWM in MB."""
-    found = re.search(rf"^{what}:\s+(\d+) kB", Path("/proc/self/status").read_text(), re.MULTILINE)
+def memory(pid: int, what: str) -> int:
+    """A process' VmRSS or VmHWM in MB."""
+    found = re.search(rf"^{what}:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
     assert found is not None
     return int(found[1]) // 1024
 
@@ -80,24 +68,18 @@ def test_all_are_answered_with_the_old_rule_or_the_new_one(parts: Any) -> None:
         "acl": (f"/topologies/{NAME}/acls/acl3", {}),
         "events": ("/events", {"kind": "operation"}),
     }
-    reads: list[Reads] = []
-
-    def counting(loop: Any) -> None:
-        reads.append(Reads(loop.openflow.dump))
-        loop.openflow.dump = reads[0]
-
     spawn = multiprocessing.get_context("spawn")
     with (
         spawn.Manager() as shared,
         ProcessPoolExecutor(1, mp_context=spawn) as pool,
-        parts.site(counting) as running,
+        parts.site() as running,
     ):
         apply(running, old)
         assert running.client.hosts()[0].flows > 100_000
         begun, ended = shared.Event(), shared.Event()
-        before = reads[0].count
-        Path("/proc/self/clear_refs").write_text("5")  # proc(5): VmHWM counts anew
-        resting = memory("VmRSS")
+        before = running.reads()
+        Path(f"/proc/{running.daemon}/clear_refs").write_text("5")  # proc(5): VmHWM counts anew
+        resting = memory(running.daemon, "VmRSS")
         asking = pool.submit(ask_until, running.socket, calls, CLIENTS, begun, ended)
         try:
             assert begun.wait(300)
@@ -105,12 +87,12 @@ def test_all_are_answered_with_the_old_rule_or_the_new_one(parts: Any) -> None:
         finally:
             ended.set()
         answers = asking.result()
-        grown = memory("VmHWM") - resting
-        read = reads[0].count - before
+        grown = memory(running.daemon, "VmHWM") - resting
+        read = running.reads() - before
     print(f"{Counter(one.what for each in answers for one in each)}, {read} reads, {grown} MB more")
     judge(answers)
     queries = [one for each in answers for one in each if one.what == "flows"]
-    assert read <= len(queries) / 10, f"{read} reads for {len(queries)} queries"
+    assert 0 < read <= len(queries) / 10, f"{read} reads for {len(queries)} queries"
     assert grown < GROWTH_MB
 
 

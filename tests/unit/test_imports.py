@@ -71,6 +71,7 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
         from vswitchctl.model.state import Facts
         from vswitchctl.model.topology import Topology
         from vswitchctl.pipeline.app import load_apps
+        from vswitchctl.topology.validate import validate
         web = {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "lan"}}}
         one = Topology.model_validate({
             "name": "one",
@@ -79,6 +80,7 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
             "nodes": {"br0": {"kind": "bridge"}, "web": web},
             "links": [{"ends": ["web:eth0", "br0"]}],
         })
+        assert not validate(one)
         assert compile_topology(Stored(one, 1, {"lan": 2}), Facts(), load_apps()).flows["br0"]
         assert "networkx.classes" not in sys.modules
     """
@@ -88,7 +90,7 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
 def test_models_are_built_when_they_are_first_used() -> None:
     program = """if True:
         from vswitchctl.daemon import main
-        main._import_fastapi()
+        main.import_fastapi()
         import vswitchctl.daemon.serving
         from fastapi.openapi.models import Contact
         from vswitchctl.model.views import Problem

@@ -35,10 +35,7 @@ def run(
     """Run the daemon in the foreground, as its systemd unit does."""
     _require_root("run")
     settings = context.settings(ctx, host=host, intent_remote=database)
-    # Imported objects stay: garbage collection during imports is a sixth of the start.
-    gc.disable()
-    import_when_used("rfc3986")  # for URIs among os-ken's settings, of which none is set
-    import_when_used("networkx")  # for topologies
+    before_imports()
     from vswitchctl.daemon.switch import opened
 
     with opened(settings) as switch:
@@ -47,6 +44,13 @@ def run(
         gc.freeze()
         gc.enable()
         main.run(settings, switch)
+
+
+def before_imports() -> None:
+    """Prepare this process for the daemon's imports. The garbage collector is off from here on."""
+    gc.disable()  # imported objects stay: garbage collection meanwhile is a sixth of the start
+    import_when_used("rfc3986")  # for URIs among os-ken's settings, of which none is set
+    import_when_used("networkx")  # for topologies
 
 
 def up(ctx: typer.Context, json: JsonOption = False) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 import os
 import threading
@@ -18,6 +17,7 @@ from pydantic import BaseModel, ConfigDict
 from vswitchctl.api.http.tls import TlsFiles, peer_address
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.daemon.launch import started_by_up
+from vswitchctl.daemon.process import after_imports
 from vswitchctl.daemon.single_instance import single_instance
 from vswitchctl.daemon.switch import Switch
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
@@ -60,9 +60,6 @@ LEAVE_SECONDS = scaled(10.0)
 
 STOP_SECONDS = scaled(30.0)
 """Timeout for a running reconcile pass to end."""
-
-COLLECT = (700, 10, 10)
-"""gc.set_threshold: Python's own. Commands, and the start, have another (`vswitchctl/cli/__init__.py`)."""
 
 Listening = list[tuple[tuple[str, ...], TlsFiles]]
 """Addresses of TCP listeners, with their certificate."""
@@ -113,18 +110,17 @@ def run(settings: Settings, switch: Switch) -> None:
         stack.callback(thread.join, timeout=STOP_SECONDS)
         stack.callback(loop.stop)
         # Imported here: it takes as long as the first flow dump, which runs meanwhile.
-        _import_fastapi()
+        import_fastapi()
         from vswitchctl.daemon.serving import serve_api
 
-        gc.freeze()
-        gc.set_threshold(*COLLECT)
+        after_imports()
         core = Core(
             settings, apps, switch.place, loop, store, whole, reporter, log, instruments, restart_events
         )
         serve_api(core, mark, listening, stack)
 
 
-def _import_fastapi() -> None:
+def import_fastapi() -> None:
     """Import it with its models of OpenAPI documents built when a document is first asked for."""
     BaseModel.model_config = ConfigDict(defer_build=True)
     import_module("fastapi")

@@ -1,8 +1,9 @@
-"""Settings of the daemon's process: made before it has threads."""
+"""Settings of the daemon's process: memory allocator, garbage collector, switching of threads."""
 
 from __future__ import annotations
 
 import ctypes
+import gc
 import sys
 
 from vswitchctl import logs
@@ -11,6 +12,9 @@ from vswitchctl.settings import Settings
 SWITCH_SECONDS = 0.001
 """Python's thread switch interval: how long a compile may delay a thread that a socket has woken. The default
 of 5 ms, for each of some hundred messages, was most of the duration of a flow dump."""
+
+COLLECT = (700, 10, 10)
+"""gc.set_threshold: Python's own. Commands, and the start, have another (`vswitchctl/cli/__init__.py`)."""
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
 """Options of mallopt(3): malloc.h."""
@@ -31,7 +35,13 @@ def return_memory() -> None:
 
 
 def set_up(settings: Settings) -> None:
-    """Set up the memory allocator, the log and the switching of threads."""
+    """Set up the memory allocator, the log and the switching of threads, before there are threads."""
     return_memory()
     logs.set_up(settings.log_level, settings.log_format)
     sys.setswitchinterval(SWITCH_SECONDS)
+
+
+def after_imports() -> None:
+    """Exempt what was imported from garbage collections, which are as usual from here on."""
+    gc.freeze()
+    gc.set_threshold(*COLLECT)

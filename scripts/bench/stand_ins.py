@@ -1,0 +1,119 @@
+"""Device drivers for a daemon whose ports are numbers without devices: what is wanted is there at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.queue import PortQueue
+from vswitchctl.model.state import NetlinkState, ObservedNetlink, ObservedOvs, OvsState, PortKey
+
+BRIDGE = "br0"
+"""The only one."""
+
+
+@dataclass
+class Devices:
+    """Both device drivers of the loop: what is wanted is there at once."""
+
+    netlink: ObservedNetlink = field(
+        default_factory=lambda: ObservedNetlink(NetlinkState(), {}, {}, {}, frozenset())
+    )
+    ovs: ObservedOvs = field(
+        default_factory=lambda: ObservedOvs(OvsState(), {}, {}, {}, frozenset({"netdev"}), ())
+    )
+
+
+class NetlinkStandIn:
+    def __init__(self, devices: Devices) -> None:
+        self._devices = devices
+
+    def read(self) -> ObservedNetlink:
+        return self._devices.netlink
+
+    def apply(
+        self, changes: Sequence[Change], progress: Callable[[int], None] | None = None
+    ) -> list[Failure]:
+        was = self._devices.netlink
+        owned = NetlinkState(dict(was.owned.namespaces), dict(was.owned.linux_bridges), dict(was.owned.veths))
+        kinds: dict[Kind, dict[Any, Any]] = {
+            Kind.NAMESPACE: owned.namespaces,
+            Kind.LINUX_BRIDGE: owned.linux_bridges,
+            Kind.VETH: owned.veths,
+        }
+        for change in changes:
+            _make(kinds[change.kind], change)
+        self._devices.netlink = ObservedNetlink(owned, {}, {}, {}, frozenset())
+        return []
+
+    def qdiscs(self) -> Mapping[str, str]:
+        return {}
+
+    def speeds(self, names: Collection[str]) -> Mapping[str, int]:
+        return {}
+
+    def ingress_filtered(self) -> frozenset[str]:
+        return frozenset()
+
+    def uses(self, names: Collection[str]) -> dict[str, DeviceUse]:
+        return {}
+
+
+class OvsStandIn:
+    version = "private"
+    connected = True
+
+    def __init__(self, devices: Devices) -> None:
+        self._devices = devices
+
+    def read(self) -> ObservedOvs:
+        return self._devices.ovs
+
+    def apply(
+        self, changes: Sequence[Change], progress: Callable[[int], None] | None = None
+    ) -> list[Failure]:
+        if changes and changes[0].key != BRIDGE and changes[0].kind is Kind.BRIDGE:
+            return [Failure(changes[0], "here is one bridge alone")]  # so no datapath is asked by another one
+        was = self._devices.ovs
+        kinds: dict[Kind, dict[Any, Any]] = {
+            Kind.BRIDGE: dict(was.owned.bridges),
+            Kind.PORT: dict(was.owned.ports),
+        }
+        for change in changes:
+            _make(kinds[change.kind], change)
+        owned = OvsState(kinds[Kind.BRIDGE], kinds[Kind.PORT])
+        numbering = Numbering(was.ofports)  # each port gets the number that it requests
+        ofports = {
+            key: was.ofports.get(key) or numbering.give(key, one.owner) for key, one in owned.ports.items()
+        }
+        self._devices.ovs = ObservedOvs(owned, ofports, {}, {}, frozenset({"netdev"}), ())
+        return []
+
+    def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
+        """The numbers that new ports among these changes get."""
+        numbering = Numbering(self._devices.ovs.ofports)
+        new = (one for one in changes if one.kind is Kind.PORT and one.action is Action.ADD)
+        return {one.key: numbering.give(one.key, one.desired.owner) for one in new}
+
+    def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
+        """Every port has its number from the start."""
+        return {key: self._devices.ovs.ofports[key] for key in keys}
+
+    def wait_applied(self, timeout: float) -> bool:
+        """Everything is applied at once."""
+        return True
+
+    def queues(self, bridges: Collection[str]) -> tuple[PortQueue, ...]:
+        """No device has any."""
+        return ()
+
+
+def _make(there: dict[Any, Any], change: Change) -> None:
+    if change.action is Action.REMOVE:
+        del there[change.key]
+    else:
+        there[change.key] = change.desired

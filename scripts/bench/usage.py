@@ -1,0 +1,32 @@
+"""What processes have used: processor time and memory."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import time
+from pathlib import Path
+
+_LIBC = ctypes.CDLL(None)
+
+
+def cpu_seconds(*pids: int) -> float:
+    """Of these processes together since their start, with threads that have ended: clock_getcpuclockid(3)."""
+    spent, clock = 0.0, ctypes.c_int()
+    for pid in pids:
+        if error := _LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)):
+            raise OSError(error, f"process {pid}: {os.strerror(error)}")
+        spent += time.clock_gettime(clock.value)
+    return spent
+
+
+def kernel_seconds(pid: int) -> float:
+    """The part of it that a process was in the kernel, in ticks of 10 ms: stime, proc_pid_stat(5)."""
+    stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return int(stat[12]) / os.sysconf("SC_CLK_TCK")
+
+
+def resident_kb(pid: int, what: str = "VmRSS") -> int:
+    """what: 'VmHWM' for the most so far, proc_pid_status(5)."""
+    status = Path(f"/proc/{pid}/status").read_text()
+    return next(int(line.split()[1]) for line in status.splitlines() if line.startswith(f"{what}:"))
