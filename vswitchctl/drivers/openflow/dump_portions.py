@@ -8,6 +8,7 @@ table by some bits of the cookie. The portions cover all values of these bits, a
 from __future__ import annotations
 
 import time
+from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from struct import Struct
 from typing import NamedTuple
@@ -102,17 +103,21 @@ def in_turn(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iter
 
     ovs-vswitchd handles up to 50 requests before it polls its ports again (ofproto/connmgr.c), and then
     takes 32 packets of each port (NETDEV_MAX_BURST). So only one request is in flight, and after its
-    reply follows a pause, see REST.
+    reply follows a pause, see REST. The caller gets the bodies during the pause, and what is left of them
+    while the switch lists the next portion.
     """
-    rested = 0.0
+    rested, found = 0.0, deque[bytes]()
     for xid, portion in zip(channel.reserve(len(wanted)), wanted, strict=True):
+        while found and time.monotonic() < rested:
+            yield found.popleft()
         channel.rest(rested - time.monotonic())
         sent = time.monotonic()
         channel.send([flow_request(xid, *portion)])
-        found = list(bodies(channel, xid, timeout))
+        yield from found
+        found = deque(bodies(channel, xid, timeout))
         answered = time.monotonic()
         rested = answered + min((answered - sent) * REST, LONGEST_REST)
-        yield from found
+    yield from found
 
 
 def everything(channel: Channel, timeout: float, tables: Collection[int] | None = None) -> Iterator[bytes]:
