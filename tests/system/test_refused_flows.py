@@ -67,3 +67,21 @@ def test_a_bridge_that_a_crash_left_while_it_was_asked_goes(stack: Stack, tmp_pa
     mark = "external_ids:vswitchctl=odd/nodes/probe-123456"
     stack.vsctl("add-br", "probe-123456", "--", "set", "bridge", "probe-123456", "datapath_type=netdev", mark)
     until(lambda: bridges(stack) == ["br-fine"], "it is gone")
+
+
+def test_the_datapath_is_asked_once_for_a_plan_and_its_apply(stack: Stack, tmp_path: Path) -> None:
+    """Its temporary bridge is in the log of ovs-vswitchd."""
+    file = tmp_path / "one.yaml"
+    file.write_text(
+        FINE + "  web: {kind: namespace, tenant: red, interfaces: {eth0: {network: lan}}}\n"
+        "tenants: {red: {}}\nnetworks: {lan: {tenant: red}}\nlinks: [{ends: ['web:eth0', br-fine]}]\n"
+    )
+
+    def probes() -> int:
+        log = Path(stack.env["VSWITCHCTL_STATE_DIR"], "ovs/ovs-vswitchd.log")
+        return log.read_text().count("added interface probe-")
+
+    stack.cli("plan", str(file), code=2)
+    until(lambda: probes() == 1, "the plan has asked")
+    stack.apply(file)
+    assert (probes(), bridges(stack)) == (1, ["br-fine"])

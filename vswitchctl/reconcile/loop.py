@@ -21,6 +21,7 @@ from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.state import ObservedOvs, PortKey
 from vswitchctl.pipeline.cookies import rules_of
+from vswitchctl.pipeline.kinds import Kind as FlowKind
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.device_pass import DevicePass
 from vswitchctl.reconcile.flow_pass import FlowPass
@@ -98,6 +99,8 @@ class Loop:
         self.remote = remote
         self.zones = Zones()
         self.replica = replica or FlowReplica(openflow)
+        self.probed: dict[tuple[str, str], set[FlowKind]] = {}
+        """(datapath, version of the switch) -> what its last temporary bridge accepted: `rehearsal.py`."""
         self.lock = threading.RLock()
         self._query_timeout = query_timeout
         self._wake = threading.Condition()

@@ -147,7 +147,8 @@ def _new(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey, FlowValue]) -> 
 class Rehearsal:
     """Tries the flows of several bridges. What a datapath has accepted for one is not tried for the next.
 
-    Close it: a temporary bridge, of which each datapath needs one at most, exists until then.
+    Close it: a temporary bridge, of which each datapath needs one at most, exists until then. It is made
+    only for kinds of flows that the last one was not asked about: an apply mostly follows its plan.
     """
 
     def __init__(self, loop: Loop, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
@@ -169,7 +170,10 @@ class Rehearsal:
         kinds = defaultdict[FlowKind, list[FlowKey]](list)
         for key, value in question.flows.items():
             kinds[self._kind(key, value)].append(key)
-        accepted = self._accepted[question.spec.datapath_type]
+        datapath, bridge = question.spec.datapath_type, self._bridge_to_ask(question)
+        accepted, switch = self._accepted[datapath], self._loop.ovs.version if bridge is None else ""
+        if bridge is None:
+            accepted |= self._loop.probed.get((datapath, switch), set()) & kinds.keys()
         some = {
             keys[0]: unmetered(question.flows[keys[0]])
             for of_kind, keys in kinds.items()
@@ -178,7 +182,7 @@ class Rehearsal:
         if not some:
             return []
         alike = defaultdict[tuple[str, str, str, str], list[tuple[str, str | None]]](list)
-        rehearse = self._ask(question)
+        rehearse = self._ask(question, bridge)
         refusals = rehearse(some)
         for key, said in refusals.items():
             flows = [Flow(one, question.flows[one]) for one in kinds[self._kind(key, question.flows[key])]]
@@ -192,17 +196,23 @@ class Rehearsal:
                 _entity(self._stored, flow, self._desired, question.bridge) for flow in flows
             ]
         accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
-        place = question.bridge, question.spec.datapath_type
+        if bridge is None:
+            self._loop.probed[datapath, switch] = accepted
+        place = question.bridge, datapath
         return [Refused(*place, tuple(dict.fromkeys(names)), *about) for about, names in alike.items()]
 
-    def _ask(self, question: NewFlows) -> Rehearse:
-        """Rehearse on the bridge itself, another one of ours on its datapath, or else a temporary one."""
-        datapath, openflow = question.spec.datapath_type, self._loop.openflow
+    def _bridge_to_ask(self, question: NewFlows) -> str | None:
+        """The bridge itself, or another one of ours on its datapath; None where none has a session."""
+        datapath = question.spec.datapath_type
         alike = [
             name for name, one in sorted(self._ovs.owned.bridges.items()) if one.datapath_type == datapath
         ]
         able = (question.bridge, *alike) if question.there else alike
-        bridge = next((name for name in able if openflow.connected(name)), None)
+        return next((name for name in able if self._loop.openflow.connected(name)), None)
+
+    def _ask(self, question: NewFlows, bridge: str | None) -> Rehearse:
+        """Rehearse on this bridge, or else on a temporary one."""
+        datapath, openflow = question.spec.datapath_type, self._loop.openflow
         if bridge is not None:
             return lambda flows: {one.key: one.message for one in openflow.rehearse(bridge, flows)}
         if datapath not in self._probes:
