@@ -10,6 +10,7 @@ import errno
 import os
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import ExitStack, closing
 
 from pyroute2.netlink import rtnl
 
@@ -17,6 +18,7 @@ from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plug
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel, in_thread
 from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
 from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, place, taken
 from vswitchctl.drivers.netlink.reader import LinkPlace
@@ -79,47 +81,43 @@ class Writer(Work):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
 
     def _make_namespaces(self, changes: Sequence[Change]) -> None:
-        """Create namespaces; run in a thread of its own, since unshare(2) moves the thread into each."""
-        for change in changes:
-            name = str(change.key)
-            self.touched.add(name)
-            try:
-                self.host.channels[name] = self._new_namespace(name, change.desired)
-            except FileExistsError:
-                self.fail(change, _namespace_taken(name))
-            except OSError as error:
-                self.fail(change, refused(change, error))
+        """Create namespaces; run in a thread of its own, since setns(2) moves the thread into each."""
+        with closing(NewNamespaces(len(changes))) as new:
+            for change in changes:
+                name = str(change.key)
+                self.touched.add(name)
+                try:
+                    self.host.channels[name] = self._adopt(new.take(), name, change.desired)
+                except FileExistsError:
+                    self.fail(change, _namespace_taken(name))
+                except OSError as error:
+                    self.fail(change, refused(change, error))
 
-    def _new_namespace(self, name: str, spec: NamespaceSpec) -> Channel:
+    def _adopt(self, descriptor: int, name: str, spec: NamespaceSpec) -> Channel:
         """Moves the calling thread into a new namespace, marks it, then names it. Raises OSError.
 
         Its channel reports no events yet: those of the devices that it gets would all be our own.
         """
-        kernel.unshare()
-        channel = Channel(0)
-        try:
+        with ExitStack() as opened, ExitStack() as unfinished:
+            opened.callback(os.close, descriptor)
+            kernel.setns(descriptor)
+            channel = unfinished.enter_context(closing(Channel(0)))
             (error,) = channel.run([_loopback(spec)])
             if error is not None:
                 raise error
-            channel.nsid = self._number()
+            channel.nsid = self._number(descriptor)
             kernel.name_namespace(name, self.host.mark(spec.owner))
             channel.identity = kernel.identity(name)
-        except OSError:
-            channel.close()
-            raise
+            unfinished.pop_all()
         return channel
 
-    def _number(self) -> int | None:
-        """Assign the calling thread's namespace an id (nsid) in the driver's own."""
+    def _number(self, descriptor: int) -> int | None:
+        """Assign a namespace an id (nsid) in the driver's own."""
         root = self.host.channels[ROOT]
-        descriptor = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            (error,) = root.run([message.new_nsid(descriptor)])
-            if error is not None and error.errno != errno.EEXIST:
-                raise error
-            return parse_nsid(root.ask(message.get_nsid(descriptor)))
-        finally:
-            os.close(descriptor)
+        (error,) = root.run([message.new_nsid(descriptor)])
+        if error is not None and error.errno != errno.EEXIST:
+            raise error
+        return parse_nsid(root.ask(message.get_nsid(descriptor)))
 
     # -- links -------------------------------------------------------------------------------------------
 

@@ -306,4 +306,4 @@ def _set_interface(row: Any, spec: OvsPortSpec, *, new: bool = False) -> None:
     if spec.heartbeat is not None:
         row.cfm_mpid = [spec.heartbeat]
         row.other_config = HEARTBEAT
-    row.external_ids = set_vif(row.external_ids, spec)
+    row.external_ids = set_vif({} if new else row.external_ids, spec)

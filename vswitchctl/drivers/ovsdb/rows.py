@@ -214,7 +214,8 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
             heartbeat=only(first.cfm_mpid),
             bond=parse_bond(row, interfaces),
         )
-        spec = replace(spec, drift=", ".join(_port_drift(row, interfaces, spec)))
+        if drift := ", ".join(_port_drift(row, interfaces, spec)):
+            spec = replace(spec, drift=drift)
     names = tuple(interface.name for interface in interfaces)
     qos = only(row.qos)
     foreign_qos = qos.type if qos is not None and mark(qos) is None else None
