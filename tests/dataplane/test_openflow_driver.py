@@ -171,7 +171,7 @@ def test_a_refused_flow_is_named_and_the_rest_applied(watched: Watched, count: i
     assert watched.driver.read("br0").owned == good
 
 
-@pytest.mark.parametrize("count", [10, 2 * program.RUN_OF])
+@pytest.mark.parametrize("count", [10, 2 * program.SORTED])
 def test_an_empty_bridge_gets_all_but_what_is_refused_or_too_long(watched: Watched, count: int) -> None:
     """They are in the first of its bundles, and in the last."""
     watched.connected()

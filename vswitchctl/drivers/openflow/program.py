@@ -184,8 +184,12 @@ def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
     return _FlowMod(key_length, value_length)
 
 
-RUN_OF = 4_000
-"""Flows per bundle where a bridge is programmed from nothing: the switch applies one while the next comes."""
+RUN_OF = 500
+"""Flows per bundle where a bridge is programmed from nothing: the switch applies one while the next comes.
+With 4,000 in each, ovs-vswitchd takes a tenth longer."""
+
+SORTED = 8 * RUN_OF
+"""Flows that are sorted by shape together, so that each bundle has few shapes."""
 
 BUNDLE_ATTEMPTS = 5
 """Maximum number of bundles with refused flows; then the rest is sent singly: a full table refuses each."""
@@ -272,20 +276,21 @@ class _Fill:
         return self._failures
 
     def _stream(self) -> Iterator[bytes | bytearray]:
-        """Messages of each part: open, flow-mods, commit; after all of them a barrier."""
-        while some := list(islice(self._coming, RUN_OF)):
+        """Each bundle, and after all of them a barrier."""
+        while some := list(islice(self._coming, SORTED)):
             mods, too_long = _sendable(some)
             self._failures += too_long
-            xid = self._xids[len(self._parts) * (RUN_OF + 2)]
-            self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
-            yield b"".join(
-                (
-                    bundle_control(xid, xid, Bundle.OPEN_REQUEST),
-                    *flow_mods(mods, xid + 1, xid),
-                    bundle_control(xid + RUN_OF + 1, xid, Bundle.COMMIT_REQUEST),
-                )
-            )
+            for start in range(0, len(mods), RUN_OF):
+                yield self._messages(mods[start : start + RUN_OF])
         yield barrier(self._xids[-1])
+
+    def _messages(self, mods: Sequence[Mod]) -> bytes:
+        """Of the next bundle: open, flow-mods, commit."""
+        xid = self._xids[len(self._parts) * (RUN_OF + 2)]
+        self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
+        opened = bundle_control(xid, xid, Bundle.OPEN_REQUEST)
+        committed = bundle_control(xid + RUN_OF + 1, xid, Bundle.COMMIT_REQUEST)
+        return b"".join((opened, *flow_mods(mods, xid + 1, xid), committed))
 
 
 def _bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowFailure]:
