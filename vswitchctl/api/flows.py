@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
+from itertools import chain, islice
 from typing import Annotated, Literal
 
-from fastapi import Depends, Query, Request
+from fastapi import Depends, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
@@ -116,7 +117,7 @@ async def flows(
             "`ofctl`: as ovs-ofctl dump-flows, and add-flows"
         ),
     ] = None,
-) -> StreamingResponse:
+) -> Response:
     """Flows with the entity, rule and file:line that each came from."""
     query, sort, after = asked
     if format is None:
@@ -125,12 +126,24 @@ async def flows(
         query = replace(query, sort="none")
     chosen = None if fields is None else _chosen(fields)
     own = (tenant or host.flows).flows
-    found = await in_thread(waiting, lambda: flows_of_hosts(request, own, query, after))
-    headers = {"Vary": "Accept", **unreachable(found.missing, request)}
-    headers |= {} if found.cursor is None else next_link(request, found.cursor)
-    lines = map(ofctl_line, found.views) if format == "ofctl" else _documents(found.views, chosen)
-    pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
-    return StreamingResponse(chunks(pieces), media_type=MEDIA_TYPES[format], headers=headers)
+
+    def answer() -> Response:
+        found = flows_of_hosts(request, own, query, after)
+        headers = {"Vary": "Accept", **unreachable(found.missing, request)}
+        headers |= {} if found.cursor is None else next_link(request, found.cursor)
+        lines = map(ofctl_line, found.views) if format == "ofctl" else _documents(found.views, chosen)
+        pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
+        return _response(chunks(pieces), MEDIA_TYPES[format], headers)
+
+    return await in_thread(waiting, answer)
+
+
+def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:
+    """A stream only for more than one chunk: it takes a thread for each, and a compressor of 260 kB."""
+    first = list(islice(parts, 2))
+    if len(first) < 2:
+        return Response("".join(first), media_type=media_type, headers=headers)
+    return StreamingResponse(chain(first, parts), media_type=media_type, headers=headers)
 
 
 def _chosen(fields: str) -> set[str]:

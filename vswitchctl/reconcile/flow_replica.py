@@ -97,7 +97,11 @@ class FlowReplica:
 
     def settle_whole(self, bridge: str, desired: PartedTable) -> None:
         """As `settle`, and keep one copy of the flows' bytes: the desired ones replace those read."""
-        self._flows[bridge] = replace(self._flows[bridge], owned=dict(desired.whole))
+        observed, whole = self._flows[bridge], desired.whole
+        if next(iter(observed.owned), None) is not next(
+            iter(whole), None
+        ):  # else it has those that were sent
+            self._flows[bridge] = replace(observed, owned=dict(whole))
         desired.free_whole()
         self.settle(bridge, desired)
 

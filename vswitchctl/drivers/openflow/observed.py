@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from struct import Struct
+from threading import Lock
 from typing import Any
 
 from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable
@@ -178,6 +179,7 @@ class FlowDump:
     def __init__(self, bodies: Iterable[bytes]) -> None:
         """Takes each as it comes, while the switch lists more. Raises MalformedReplyError."""
         self._deflated: list[bytes] = []
+        self._turn = Lock()
         self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
         for number, body in enumerate(bodies):
             for owner in {body[offset + 24 : offset + 30] for offset in _places(body)}:
@@ -191,9 +193,12 @@ class FlowDump:
     def of(self, owners: Collection[bytes]) -> Iterator[CountedFlow]:
         """Flows with cookies that begin with one of these 6 bytes: an index has the bodies that hold any."""
         numbers = sorted({number for owner in owners for number in self._by_owner.get(owner, ())})
-        bodies = (zlib.decompress(self._deflated[number]) for number in numbers)
-        places = ((body, offset) for body in bodies for offset in _places(body))
-        return (_counted(body, at) for body, at in places if body[at + 24 : at + 30] in owners)
+        return (flow for number in numbers for flow in self._of(number, owners))
+
+    def _of(self, number: int, owners: Collection[bytes]) -> list[CountedFlow]:
+        with self._turn:  # else each of a hundred queries that share it would hold a body
+            body = zlib.decompress(self._deflated[number])
+            return [_counted(body, at) for at in _places(body) if body[at + 24 : at + 30] in owners]
 
 
 def _counted(body: bytes, offset: int) -> CountedFlow:
