@@ -9,6 +9,7 @@ apply    the first change by a PUT of the whole topology, which has to be read a
 file     the same change made in the topology's file, and `vswitchctl apply FILE --yes` to its end.
 first    the whole topology applied to an empty host (first_apply_s).
 servers  of `first` and `change`, the processor time of ovsdb-server and ovs-vswitchd; daemon: ours.
+floor    of `change`: that of the servers, and a request for an empty list.
 command  a new Python that imports the library of the command line, and does nothing.
 kept_kb  what the memory of the daemon grows by for each change, once it has made as many before.
 ask      the API's answer to a small question, which every change takes anyhow.
@@ -47,6 +48,7 @@ from stand_ins import BRIDGE
 from usage import cpu_seconds, resident_kb
 from watch import END, watched
 
+from vswitchctl.model.access import TokenView
 from vswitchctl.model.intent import PolicyChange
 from vswitchctl.model.node_change import NodeDocument
 from vswitchctl.model.policy import Rule
@@ -153,6 +155,9 @@ class Bench:
     def put(self, topology: Topology) -> None:
         done(self.site.client.apply(TopologyDocument(topology=topology), wait=SECONDS))
 
+    def request(self) -> None:
+        self.site.client.list("/tokens", TokenView)
+
     def ask(self) -> None:
         self.site.client.hosts()
 
@@ -192,6 +197,7 @@ def measure(ports: int, rounds: int, applies: int, changes: int) -> dict[str, An
         found["change_ms"] = timed(bench.change, rounds)
         each = (1000 * seconds / (rounds + 1) for seconds in map(sub, bench.spent(), spent))
         found["change_daemon_ms"], found["change_servers_ms"] = each
+        found["change_floor_ms"] = found["change_servers_ms"] + timed(bench.request, rounds)
         found["flow_mods"] = bench.flow_mods(bench.change, len(rules(3)))
         bench.take_away()
         found["insert_flow_mods"] = bench.flow_mods(bench.insert, 1)

@@ -1,4 +1,4 @@
-"""Every benchmark in turn, and the table of docs/performance.md: about 7 minutes on two quiet cores.
+"""Every benchmark in turn, and the table of docs/performance.md: 7 to 10 minutes on two quiet cores.
 
     scripts/bench/all                              the table, as Markdown
     scripts/bench/all --write docs/performance.md  and in its place on the page
@@ -25,7 +25,7 @@ from rows import ARGUMENTS, ROWS, Row
 from run import Failed, run
 
 BEGIN, END = "<!-- scripts/bench/all writes from here -->", "<!-- to here -->"
-HEAD = "| work | vswitchctl | peer | aim |\n| --- | --- | --- | --- |\n"
+HEAD = "| work | vswitchctl | peer | floor | aim | met |\n" + "| --- " * 6 + "|\n"
 
 
 def machine() -> str:
@@ -52,7 +52,8 @@ def version(program: str) -> str:
 
 
 def line(row: Row, figures: Mapping[str, object]) -> str:
-    return f"| {row.work} | {row.now(figures)} | {row.peer(figures)} | {row.aim} |"
+    cells = row.work, row.now(figures), row.peer(figures), row.floor(figures), row.aim
+    return f"| {' | '.join(cells)} | {'yes' if row.met(figures) else 'no'} |"
 
 
 def kept(page: str) -> dict[str, str]:

@@ -73,6 +73,7 @@ def main() -> None:
     figures: dict[str, Any] = {
         "flows_per_s": round(flows / seconds),
         "flows_per_cpu_s": round(flows / own),
+        "floor_flows_per_s": round(flows / floor),
         "rss_mb": round(most, 1),
         "rss_before_mb": round(before, 1),
         "flows": round(flows),

@@ -15,6 +15,7 @@ gap_added_ms          from the last packet that the guest got at one host to the
                       they were sent, less the time that it stood still in between, by QEMU's own clock
 gap_vs_plain_ovs      the same, as a part of what it is with plain Open vSwitch
 redirected_ms         after it had stopped, until what is sent goes to the other host
+control_cpu_ms        processor time of all three hosts' daemons and databases while it stands still
 duplicates            packets that came twice
 connections_*         of all rounds; translated_* those by NAT
 switch_phase_ms_10000 to carry what changed of 10,000 connections while it stands still: bench/conntrack
@@ -146,6 +147,7 @@ def figures(found: Mapping[str, Sequence[Move]]) -> dict[str, float]:
         "translated_total": all_translated,
         "copying_ms": round(median(one.copying for one in found["ours"]), 1),
         "pause_ms": round(median(one.pause for one in found["ours"]), 1),
+        "control_cpu_ms": round(median(one.control for one in found["ours"]), 1),
         "plain_pause_ms": round(median(one.pause for one in found["plain"]), 1),
         **{f"{name}_gap_added_ms": round(added[name], 1) for name in ("plain", "bare")},
         **{f"{name}_connections_survived": _connections(found[name], KINDS)[0] for name in ("plain", "bare")},

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 import libvirt
 import libvirt_qemu
+from usage import cpu_seconds, processes_beside
 
 from tests.migration.guests import GuestLab
 from tests.vm.console import Console
@@ -29,6 +30,9 @@ PEER = "hv3"
 ADDRESS = "10.1.0.10"
 PROBE_MS = 1.0
 """Between two pings: less cannot be told from nothing."""
+
+CONTROL = frozenset({"python", "vswitchctl", "ovsdb-server"})
+"""Names of a host's daemon and databases."""
 
 PATIENCE = 30.0
 """Seconds that anything which has to happen may take."""
@@ -56,10 +60,12 @@ class Move:
     copying: until it stood still. pause: from QEMU's STOP here to its RESUME there. gap: from the last packet
     that it got here to the first that it got there. redirected: from its STOP to the latter. lost: packets
     without an answer, of all. duplicates: answers that came again. survived: connections, by kind.
+    control: processor time that the daemons and databases of all hosts took during the pause.
     """
 
     copying: float
     pause: float
+    control: float
     gap: float
     redirected: float
     lost: int
@@ -84,6 +90,9 @@ class Pauses:
         self.forgetful = False
         self._changed = threading.Condition()
         self._seen: dict[tuple[str, str], float] = {}
+        self._spent: dict[str, float] = {}
+        machines = (lab.machine(host).pid or 0 for host in (*hosts, PEER))
+        self._control = [pid for machine in machines for pid in processes_beside(machine, CONTROL)]
         self._switches = {host: Unixctl(lab.machine(host).path("/run/vswitchctl/ovs")) for host in hosts}
         self._connections = [self._follow(lab, host) for host in hosts]
 
@@ -95,11 +104,17 @@ class Pauses:
         return connection
 
     def _note(self, _: Any, __: Any, event: str, seconds: int, micros: int, ___: str, host: str) -> None:
+        self._spent[event] = cpu_seconds(*self._control)
         if self.forgetful and event == "RESUME":
             self.forget(host)
         with self._changed:
             self._seen[host, event] = seconds + micros / 1e6
             self._changed.notify_all()
+
+    @property
+    def control(self) -> float:
+        """Processor seconds of all hosts' daemons and databases during the last pause."""
+        return self._spent["RESUME"] - self._spent["STOP"]
 
     def forget(self, host: str) -> None:
         """Let the switch there know no connection any more."""
@@ -242,6 +257,7 @@ def moved(lab: GuestLab, pauses: Pauses, way: Way, source: str, target: str) -> 
     return Move(
         copying=(stopped - began) * 1e3,
         pause=(resumed - stopped) * 1e3,
+        control=pauses.control * 1e3,
         gap=(first - max(when for when in got if when <= stopped)) * 1e3 - PROBE_MS,
         redirected=(first - stopped) * 1e3,
         lost=max(answered) + 1 - len(answered),

@@ -35,6 +35,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from usage import cpu_seconds
 from watch import watched
 
 from tests.stream import End, Result, streaming
@@ -126,11 +127,6 @@ class Bench:
                 time.sleep(POLL)
         return time.perf_counter() - began
 
-    def cpu_seconds(self) -> float:
-        """What the daemon has used of the processor since its start: utime and stime, proc_pid_stat(5)."""
-        stat = Path(f"/proc/{self.pid()}/stat").read_text().rpartition(")")[2].split()
-        return (int(stat[11]) + int(stat[12])) / os.sysconf("SC_CLK_TCK")
-
     def pid(self) -> int:
         return int((self.settings.run_dir / "daemon.pid").read_text())
 
@@ -146,7 +142,7 @@ class Bench:
         with streaming(ONE, TWO) as result, watched(BRIDGE, self.env) as told:
             self.kill()
             seconds = self.start()
-            cpu = self.cpu_seconds()
+            cpu = cpu_seconds(self.pid())
         with streaming(ONE, TWO) as idle:
             time.sleep(seconds)
         print(f"{seconds:.2f} s, {len(told)} flow events, {flows} flows, ofctl {floor:.2f} s", flush=True)

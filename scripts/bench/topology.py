@@ -4,7 +4,9 @@ Both sides use the same Open vSwitch, started for this run, in alternating round
 the same witness says so. apply: every port has its number. destroy: no device, namespace or bridge is left.
 Ours does more within its time: it plans, stores the intent, programs the flows and reads all of it back.
 Not counted is what a command line takes to start: ours is called at the daemon's API, and the shell's script
-is written before.
+is written before. The daemon has asked the datapath about these flows in the first round, as a `plan` does.
+
+floor: of ours, the processor time of ovs-vswitchd, both ovsdb-servers, and the kernel on the daemon's behalf.
 
 The last line is one JSON object. A ratio below 1 means that we are faster.
 """
@@ -24,6 +26,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from usage import cpu_seconds, kernel_seconds
 
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
@@ -87,6 +91,12 @@ class Bench:
         self.witness = Witness(self.rundir / "db.sock")
         self.before = names_in("/sys/class/net")
         self.shell = Shell(self, directory)
+        pidfiles = ("daemon.pid", "intent.pid", "ovs/ovsdb-server.pid", "ovs/ovs-vswitchd.pid")
+        self._daemon, *self._servers = (int((directory / "run" / name).read_text()) for name in pidfiles)
+
+    def floor(self) -> float:
+        """Processor seconds so far."""
+        return cpu_seconds(*self._servers) + kernel_seconds(self._daemon)
 
     def home(self, number: int) -> str:
         """The bridge of a namespace: equal shares."""
@@ -242,12 +252,16 @@ def measure(bench: Bench, ours: Ours, rounds: int) -> dict[str, list[float]]:
         note("shell destroy", bench.timed(bench.shell.down, bench.gone, "nothing is left"), counted)
 
     def us(counted: bool) -> None:
+        spent = bench.floor()
         note("apply", bench.timed(ours.up, bench.numbered, "every port has a number"), counted)
+        note("apply floor", bench.floor() - spent, counted)
         ours.check_unchanged()
         note("reapply", bench.timed(ours.up, bench.numbered, "every port has a number"), counted)
         if ours.changes:
             sys.exit(f"bench/topology: the unchanged apply made {ours.changes} changes")
+        spent = bench.floor()
         note("destroy", bench.timed(ours.down, bench.gone, "nothing is left"), counted)
+        note("destroy floor", bench.floor() - spent, counted)
 
     for number in range(rounds + 1):
         print(f"round {number} of {rounds}", flush=True)

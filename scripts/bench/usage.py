@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import time
+from collections.abc import Collection
 from pathlib import Path
 
 _LIBC = ctypes.CDLL(None)
 
 
 def cpu_seconds(*pids: int) -> float:
-    """Of these processes together since their start, with threads that have ended: clock_getcpuclockid(3)."""
+    """Of these processes together since their start, with threads that have ended: clock_getcpuclockid(3).
+
+    A process that has ended counts for nothing.
+    """
     spent, clock = 0.0, ctypes.c_int()
     for pid in pids:
-        if error := _LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)):
-            raise OSError(error, f"process {pid}: {os.strerror(error)}")
-        spent += time.clock_gettime(clock.value)
+        if _LIBC.clock_getcpuclockid(pid, ctypes.byref(clock)) == 0:
+            with contextlib.suppress(OSError):
+                spent += time.clock_gettime(clock.value)
     return spent
 
 
@@ -30,3 +35,13 @@ def resident_kb(pid: int, what: str = "VmRSS") -> int:
     """what: 'VmHWM' for the most so far, proc_pid_status(5)."""
     status = Path(f"/proc/{pid}/status").read_text()
     return next(int(line.split()[1]) for line in status.splitlines() if line.startswith(f"{what}:"))
+
+
+def processes_beside(pid: int, names: Collection[str]) -> list[int]:
+    """Those of these names in the PID namespace of a process: on the same host of a lab."""
+    inside, found = Path(f"/proc/{pid}/ns/pid").readlink(), []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (process / "ns/pid").readlink() == inside and (process / "comm").read_text().strip() in names:
+                found.append(int(process.name))
+    return found

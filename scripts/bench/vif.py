@@ -31,7 +31,6 @@ The last line is one JSON object.
 from __future__ import annotations
 
 import argparse
-import contextlib
 import json
 import queue
 import re
@@ -45,6 +44,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import ovn
+from usage import cpu_seconds, processes_beside
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
@@ -176,15 +176,7 @@ def rounds(
 
 def control_cpu(host: Hypervisor) -> float:
     """ms that a processor has spent on what controls this host's Open vSwitch."""
-    inside = Path(f"/proc/{host.machine.pid}/ns/pid").readlink()
-    spent = 0
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            if (process / "ns/pid").readlink() == inside and (
-                process / "comm"
-            ).read_text().strip() in CONTROL:
-                spent += sum(int(one.read_text().split()[0]) for one in process.glob("task/*/schedstat"))
-    return spent / 1e6
+    return cpu_seconds(*processes_beside(host.machine.pid or 0, CONTROL)) * 1000
 
 
 def silence(host: Hypervisor) -> None:

@@ -10,7 +10,7 @@ from tests.documents import ROOT
 
 sys.path.append(str(ROOT / "scripts/bench"))
 
-from all import END, HEAD, kept, written
+from all import END, HEAD, kept, line, written
 from rows import ARGUMENTS, ROWS
 
 PAGE = (ROOT / "docs/performance.md").read_text()
@@ -20,9 +20,20 @@ def test_the_page_has_each_row_with_its_aim() -> None:
     lines = kept(PAGE)
     assert HEAD in PAGE
     assert list(lines) == [row.work for row in ROWS]
-    assert {row.work: lines[row.work].split(" | ")[-1] for row in ROWS} == {
-        row.work: f"{row.aim} |" for row in ROWS
-    }
+    assert {row.work: lines[row.work].split(" | ")[-2] for row in ROWS} == {row.work: row.aim for row in ROWS}
+
+
+def test_each_row_whose_aim_is_not_met_has_its_floor() -> None:
+    rows = [text.strip("| ").split(" | ") for text in kept(PAGE).values()]
+    assert {met for *_, met in rows} <= {"yes", "no"}
+    assert [work for work, _, _, floor, _, met in rows if met == "no" and floor == "–"] == []
+
+
+def test_an_aim_is_met_up_to_its_figure() -> None:
+    (row,) = (one for one in ROWS if one.work.endswith("bridges: apply"))
+    figures = {"topology.shell_apply_seconds": 1.0, "topology.apply_floor_seconds": 0.5}
+    assert line(row, {**figures, "topology.apply_seconds": 0.7}).endswith(" | 0.7 × | yes |")
+    assert line(row, {**figures, "topology.apply_seconds": 0.71}).endswith(" | 0.7 × | no |")
 
 
 def test_every_row_has_a_benchmark_that_runs() -> None:
@@ -31,9 +42,9 @@ def test_every_row_has_a_benchmark_that_runs() -> None:
 
 
 def test_another_table_takes_the_place_of_the_last_one() -> None:
-    line = "| one | two | three | four |"
-    other = written(PAGE, f"{HEAD}{line}\n")
-    assert kept(other) == {"one": line}
+    text = "| one | two | three | four |"
+    other = written(PAGE, f"{HEAD}{text}\n")
+    assert kept(other) == {"one": text}
     assert other.partition(HEAD)[0] == PAGE.partition(HEAD)[0]
     assert other.endswith(PAGE.partition(END)[2])
 
