@@ -27,7 +27,7 @@ ARGUMENTS: Mapping[str, tuple[str, ...]] = {
     "topology": ("--rounds", "9"),
     "flows": ("--rounds", "5"),
     "compile": ("--rounds", "3"),
-    "acl": ("--ports", "1000", "10000"),
+    "acl": ("--ports", "1000", "10000", "--applies", "7"),
     "resync": ("--rounds", "3"),
     "vif": ("--rounds", "20"),
     "api": (),
