@@ -99,8 +99,8 @@ class Loop:
         self.remote = remote
         self.zones = Zones()
         self.replica = replica or FlowReplica(openflow)
-        self.probed: dict[tuple[str, str], set[FlowKind]] = {}
-        """(datapath, version of the switch) -> what its last temporary bridge accepted: `rehearsal.py`."""
+        self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
+        """Datapath -> when its last temporary bridge was asked, and what it accepted: `rehearsal.py`."""
         self.lock = threading.RLock()
         self._query_timeout = query_timeout
         self._wake = threading.Condition()
@@ -166,7 +166,8 @@ class Loop:
         here, seen = self.ovs.read().ofports, self.current()[0].ovs
         if self.remote is None or seen is None:
             return here
-        return here | {key: number for key, number in seen.ofports.items() if self.remote.at(key.bridge)}
+        far = {key: number for key, number in seen.ofports.items() if self.remote.at(key.bridge)}
+        return here | far if far else here  # the same object, so that what is made of it can be shared
 
     def carry(self, zones: Set[int]) -> None:
         """Have flows made for zones that receive connections from another host. Returns at once."""

@@ -11,6 +11,8 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
+from math import inf
+from time import monotonic
 from typing import NamedTuple
 
 from vswitchctl.errors import Conflict, RetryableError, Unreachable
@@ -24,6 +26,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.kinds import HEAD, Kinds, by_action, unmetered
 from vswitchctl.pipeline.kinds import Kind as FlowKind
+from vswitchctl.reconcile.host_state import EXPECTED
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import Ovs
 from vswitchctl.time_scale import scaled
@@ -147,8 +150,8 @@ def _new(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey, FlowValue]) -> 
 class Rehearsal:
     """Tries the flows of several bridges. What a datapath has accepted for one is not tried for the next.
 
-    Close it: a temporary bridge, of which each datapath needs one at most, exists until then. It is made
-    only for kinds of flows that the last one was not asked about: an apply mostly follows its plan.
+    Close it: a temporary bridge, of which each datapath needs one at most, exists until then. What the
+    last one accepted holds for as long as the apply of a plan is expected.
     """
 
     def __init__(self, loop: Loop, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
@@ -171,9 +174,9 @@ class Rehearsal:
         for key, value in question.flows.items():
             kinds[self._kind(key, value)].append(key)
         datapath, bridge = question.spec.datapath_type, self._bridge_to_ask(question)
-        accepted, switch = self._accepted[datapath], self._loop.ovs.version if bridge is None else ""
-        if bridge is None:
-            accepted |= self._loop.probed.get((datapath, switch), set()) & kinds.keys()
+        accepted, (asked, known) = self._accepted[datapath], self._loop.probed.get(datapath, (-inf, set()))
+        if bridge is None and monotonic() < asked + EXPECTED:
+            accepted |= known & kinds.keys()
         some = {
             keys[0]: unmetered(question.flows[keys[0]])
             for of_kind, keys in kinds.items()
@@ -197,7 +200,7 @@ class Rehearsal:
             ]
         accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
         if bridge is None:
-            self._loop.probed[datapath, switch] = accepted
+            self._loop.probed[datapath] = monotonic(), accepted
         place = question.bridge, datapath
         return [Refused(*place, tuple(dict.fromkeys(names)), *about) for about, names in alike.items()]
 
