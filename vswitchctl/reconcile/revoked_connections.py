@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache, partial
 
 from vswitchctl.drivers.conntrack.dump import connections_in
 from vswitchctl.drivers.conntrack.zones import Conntrack
@@ -24,7 +25,7 @@ from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.outdated_translations import changed_translations
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
-from vswitchctl.topology.acl_verdicts import Rulings, parsed
+from vswitchctl.topology.acl_verdicts import Acls, Rulings, parsed
 from vswitchctl.topology.traffic import Traffic
 from vswitchctl.worker import Worker
 
@@ -33,10 +34,7 @@ LOG = logging.getLogger(__name__)
 
 def tightened(before: Topology | None, now: Topology) -> Iterator[str]:
     """Endpoints with rules that may allow less than before. before: None where that is not known."""
-    same = before is not None and all(
-        getattr(before, section) == getattr(now, section) for section in ("groups", "networks", "nodes")
-    )
-    there = {} if before is None else before.endpoints()
+    same = before is not None and _peers(before) == _peers(now)
     changed = {
         name
         for name, rules in now.acls.items()
@@ -44,24 +42,34 @@ def tightened(before: Topology | None, now: Topology) -> Iterator[str]:
         or before.acls.get(name) != rules
         or (not same and any(rule.peer.named.keys() - {"cidr"} for rule in rules))
     }
-    for end, interface in now.endpoints().items():
+    if same and not changed:
+        return
+    here = now.endpoints()
+    there = {} if before is None else here if same else before.endpoints()
+    for end, interface in here.items():
         if interface.acls and (
-            end not in there or there[end].acls != interface.acls or changed & {*interface.acls}
+            end not in there or there[end].acls != interface.acls or not changed.isdisjoint(interface.acls)
         ):
             yield end
+
+
+def _peers(topology: Topology) -> tuple[object, ...]:
+    """What a rule's peer can name. Tuples compare the same objects without looking into them."""
+    return topology.groups, topology.networks, topology.nodes
 
 
 def revoked(
     topology: Topology, ends: Mapping[int, str], connections: Iterable[Connection]
 ) -> Iterator[Connection]:
     """Connections that an endpoint's current rules would not let begin. ends: conntrack zone -> endpoint."""
-    rulings = Rulings(topology)
-    by_mac = {end for end in ends.values() if _knows_macs(topology, end)}
+    # Both on demand: most changes meet no stream.
+    rulings_of, by_mac = cache(partial(Rulings, topology)), cache(partial(_knows_macs, topology))
     for one in connections:
         end = ends.get(one.zone)
         interface = None if end is None else topology.interface(end)
-        if interface is None or end in by_mac or one.mark & ENDED:
+        if interface is None or one.mark & ENDED or by_mac(interface.acls):
             continue
+        rulings = rulings_of()
         inward = not one.mark & FROM_PORT
         version, peer = parsed(one.original.source if inward else one.original.destination)
         traffic = Traffic("", version, NUMBERS[one.protocol], one.original.destination_port)
@@ -70,10 +78,9 @@ def revoked(
             yield one
 
 
-def _knows_macs(topology: Topology, end: str) -> bool:
-    """Whether a rule of it has a peer without addresses: flows match the MAC, which conntrack lacks."""
-    interface = topology.interface(end)
-    for rule in (rule for acl in (interface.acls if interface else ()) for rule in topology.acls[acl]):
+def _knows_macs(topology: Topology, acls: Acls) -> bool:
+    """Whether a rule of them has a peer without addresses: flows match the MAC, which conntrack lacks."""
+    for rule in (rule for acl in acls for rule in topology.acls[acl]):
         group = topology.groups.get(rule.peer.group or "")
         members = (rule.peer.interface,) if rule.peer.interface else group.members if group else ()
         found = (topology.interface(member) for member in members)

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
+from vswitchctl.memo import same
 from vswitchctl.model.host_device import DeviceUse
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.placement import RemoteSwitch, remote_switches
@@ -259,6 +260,8 @@ class RemoteSwitches(Watcher):
         known = self._known.get(name)
         if known is not None and known[0] is stored:
             return known
+        if known is not None and same(_places(known[0].topology), _places(stored.topology)):
+            return stored, known[1]
         return stored, remote_switches(stored.topology)
 
     def _begin(self, place: str, switch: RemoteSwitch, of: Parts) -> _Remote:
@@ -327,3 +330,8 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
         return Outcome(generation, verified=False, failures=failures, pending={}, gone=stored is None)
     # Reports of a switch on topologies that have nothing there are ignored.
     return last.outcomes.get(name) or Outcome(generation, verified=True, failures={}, pending={}, gone=True)
+
+
+def _places(topology: Topology) -> tuple[object, ...]:
+    """All that `remote_switches` reads."""
+    return topology.nodes, topology.hosts
