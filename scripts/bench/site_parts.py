@@ -46,8 +46,14 @@ class Switch:
         self._start("ovsdb-server", f"--remote=p{self._database}", self._file)
         vsctl = ("ovs-vsctl", f"--db={self._database}", "--retry", "--timeout=30")
         self.run(*vsctl, "--no-wait", "init")
-        self._start("ovs-vswitchd", "--enable-dummy=override", self._database)
-        bridge = ("set", "bridge", BRIDGE, "fail_mode=secure", "datapath_type=dummy")
+        self._start("ovs-vswitchd", "--enable-dummy=override", "--pidfile", self._database)
+        bridge = (
+            "set",
+            "bridge",
+            BRIDGE,
+            "fail_mode=secure",
+            "datapath_type=netdev",
+        )  # dummy, by the override
         self.run(*vsctl, "add-br", BRIDGE, "--", *bridge)
 
     def stop(self) -> None:

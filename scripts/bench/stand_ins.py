@@ -32,6 +32,9 @@ class NetlinkStandIn:
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
 
+    def close(self) -> None:
+        """Nothing is open."""
+
     def read(self) -> ObservedNetlink:
         return self._devices.netlink
 
@@ -69,6 +72,9 @@ class OvsStandIn:
 
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
+
+    def close(self) -> None:
+        """Nothing is open."""
 
     def read(self) -> ObservedOvs:
         return self._devices.ovs
