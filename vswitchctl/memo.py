@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from operator import is_
 from typing import Any, Generic, TypeVar
 
@@ -16,15 +16,19 @@ class Latest(Generic[T]):
     Arguments are positional, and must not be altered afterwards.
     """
 
-    def __init__(self, function: Callable[..., T]) -> None:
+    def __init__(
+        self, function: Callable[..., T], reads: Callable[..., Iterable[object]] | None = None
+    ) -> None:
+        """reads: all parts of the arguments that the function reads, to be compared in their place."""
         self._function = function
+        self._reads = reads
         self._known: tuple[tuple[object, ...], T] | None = None
 
     def __call__(self, *args: Any) -> T:
         """Raises whatever the function raises."""
-        known = self._known
-        if known is None or not same(known[0], args):
-            self._known = known = args, self._function(*args)
+        known, parts = self._known, args if self._reads is None else tuple(self._reads(*args))
+        if known is None or not same(known[0], parts):
+            self._known = known = parts, self._function(*args)
         return known[1]
 
 

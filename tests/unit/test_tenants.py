@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from vswitchctl.inventory.tenants import owned_by_tenants, tenant_views
+from vswitchctl.inventory.tenants import layouts, owned_by_tenants, tenant_views
 from vswitchctl.inventory.views import Statuses
+from vswitchctl.memo import Latest
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views import Status
@@ -57,3 +58,19 @@ def test_a_tenant_has_the_worst_status_of_what_it_has() -> None:
 def test_without_a_pass_every_tenant_has_its_state() -> None:
     assert {status for status, _ in statuses(Pass()).values()} == {Status.APPLYING}
     assert {status for status, _ in statuses(Pass(stale="gone")).values()} == {Status.STALE}
+
+
+def test_what_tenants_own_is_worked_out_again_only_for_another_layout() -> None:
+    owned = Latest(owned_by_tenants, layouts)
+    first = owned(SITE)
+    assert owned(SITE.model_copy(update={"acls": {"none": ()}})) is first
+    for change in (
+        {"name": "other"},
+        {"tenants": {**SITE.tenants, "green": SITE.tenants["red"]}},
+        {"networks": {**SITE.networks, "db": SITE.networks["web"]}},
+        {"nodes": {**SITE.nodes, "three": SITE.nodes["one"]}},
+        {"links": SITE.links[:1]},
+    ):
+        assert owned(SITE) == first
+        changed = SITE.model_copy(update=change)
+        assert owned(changed) == owned_by_tenants(changed) != first

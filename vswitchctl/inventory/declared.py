@@ -17,7 +17,7 @@ from vswitchctl.inventory.nouns import (
     qos_views,
     router_views,
 )
-from vswitchctl.inventory.tenants import owned_by_tenants, tenant_views
+from vswitchctl.inventory.tenants import layouts, owned_by_tenants, tenant_views
 from vswitchctl.inventory.views import (
     State,
     Statuses,
@@ -42,7 +42,7 @@ class DeclaredService:
         self._declared = store
         self._loop = loop
         self._part_peers = peers
-        self._owned = Latest(owned_by_tenants)
+        self._owned = Latest(owned_by_tenants, layouts)
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
         """Every stored topology. everywhere: with its state on all its hosts, by their daemons."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from sys import intern
 
 from vswitchctl.inventory.views import Statuses
 from vswitchctl.model.state import Owner
@@ -28,6 +29,12 @@ class Owned:
 def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, Owned]]:
     """Topology -> tenant -> what it has there."""
     return {topology.name: _owned(topology) for topology in topologies}
+
+
+def layouts(*topologies: Topology) -> Iterator[object]:
+    """All that `owned_by_tenants` reads: a change of policy keeps these objects."""
+    for one in topologies:
+        yield from (intern(one.name), one.tenants, one.networks, one.nodes, one.links)
 
 
 def _owned(topology: Topology) -> dict[str, Owned]:

@@ -149,10 +149,12 @@ class MigrationCoordinator(Watcher):
                 self.loop.domains.ask_incoming(starting[guest.domain])
 
     def _namespaces(self, moves: Collection[Move], sent: Mapping[tuple[str, str], str]) -> Iterator[Guest]:
+        coming = self.arriving.expected() | self.migrations.under_way()
+        if not (moves or sent or coming):
+            return iter(())
         last, _ = self.loop.current()
         ports = {} if last.ovs is None else last.ovs.ofports
         made = {spec.owner for key, spec in last.desired.ovs.ports.items() if key in ports}
-        coming = self.arriving.expected() | self.migrations.under_way()
         return namespaces(self.host, sent, moves, coming, self.store.documents(), self.store.read(), made)
 
     def _flows(self, guest: Guest) -> int:
