@@ -41,10 +41,12 @@ class SmallFragments(Worker, Watcher):
 
     def _look(self) -> float | None:
         """Raises Unreachable to be retried."""
-        if not self._is_needed(self._loop.current()[0]):
+        last, _ = self._loop.current()
+        if not self._is_needed(last):
             return None
         try:
             allow_small_fragments(self._appctl)
         except UserError as error:  # its first bridge is not made yet, or its last one is gone
-            LOG.debug("the smallest fragment of the userspace datapath stays as it is: %s", error)
+            about = {"bridge": bridge_of_each(last.desired.ovs.bridges)["netdev"]}
+            LOG.debug("the smallest fragment of its datapath stays as it is: %s", error, extra=about)
         return CHECK_INTERVAL
