@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from types import MappingProxyType
 from typing import Final
 
 from vswitchctl.errors import Conflict
 from vswitchctl.memo import Latest
-from vswitchctl.model.topology import EndpointNode, Interface, Namespace, Node, Topology, Vm, split_end
+from vswitchctl.model.topology import EndpointNode, Interface, Node, Topology, split_end
 from vswitchctl.topology.address_pools import SubnetPool, bare, named_addresses
 
 Taken = Mapping[tuple[str, str], str]
@@ -63,12 +64,9 @@ class NetworkAddresses:
 
 
 def _any_chosen(nodes: Mapping[str, Node]) -> bool:
-    chosen = {
-        interface.chosen
-        for node in nodes.values()
-        if isinstance(node, (Namespace, Vm))
-        for interface in node.interfaces.values()
-    }
+    """Without a call for each node: every plan and apply of a whole document passes here."""
+    by_node = [node.__dict__["interfaces"] for node in nodes.values() if "interfaces" in node.__dict__]
+    chosen = {interface.chosen for interface in chain.from_iterable(map(dict.values, by_node))}
     return not chosen <= {None}
 
 
