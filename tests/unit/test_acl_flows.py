@@ -76,7 +76,7 @@ def rule_flows(acl_set: AclSet) -> list[Flow]:
     """The flows of a set, without those that a bridge has once for all sets."""
     switch = Switch("br", acl_set.owner, (), (), (), acl_sets=(acl_set,))
     parts = [part for part in Acl().parts(switch) if part.name != "states"]
-    return [flow for part in parts for flow in part.make(*part.inputs)]
+    return [Flow(*entry) for part in parts for entry in part.make(*part.inputs)]
 
 
 def rule_count(topology: Topology) -> int:
