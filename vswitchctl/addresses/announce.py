@@ -93,16 +93,19 @@ class AddressAnnouncer(Worker, Watcher):
         return min(dues, default=None)
 
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
-        """Addresses that an apply gave to another machine; none for a topology that is new here."""
+        """Addresses that an apply gave to another machine; none for a topology that is new here.
+
+        A migration keeps the generation. It is noted, too: a repeated announcement from the former host
+        would draw the machine's traffic back there.
+        """
         known = self._known.get(name)
-        if known is not None and known.stored.generation == stored.generation:
-            return
         if known is not None and _same_machines(known.stored, stored):
             known.stored = stored
             return
         now = holders(stored.topology)
         former = {} if known is None else known.holders
-        yield from moved(former, now)
+        if known is not None and known.stored.generation != stored.generation:
+            yield from moved(former, now)
         gone = [(address, holder) for address, holder in former.items() if address not in now]
         self._known[name] = _Known(stored, {**dict(gone[-MAX_FORMER:]), **now})
 
