@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
+from vswitchctl.addresses import announce
 from vswitchctl.addresses.changes import Address, Audience, holders, moved
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.passes import Outcome, Pass
 
 FIVE = Address("lan", 4, int.from_bytes(bytes([10, 0, 0, 5]), "big"))
 
@@ -102,3 +107,29 @@ def test_a_bridge_that_does_not_reach_the_machine_does_not_speak_for_it() -> Non
     whole = topology({"a": "10.0.0.5/24"})
     apart = whole.model_copy(update={"links": tuple(one for one in whole.links if "br-b" not in one.ends)})
     assert dict(Audience(Stored(apart, 1, {}), PORTS).of("lan", holders(apart)[FIVE])) == {"br-a": [2, 5]}
+
+
+def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(announce, "ANNOUNCE_INTERVAL", 0.0)
+    monkeypatch.setattr(announce, "_ports", lambda *_: PORTS)
+    monkeypatch.setattr(announce, "copies_to", lambda ports, *_: ports)
+    intent, sent = {}, {}
+    loop: Any = SimpleNamespace(
+        current=lambda: (Pass(outcomes={"t": Outcome(intent["t"].generation, True, {}, {})}), None),
+        at=lambda _: SimpleNamespace(openflow=SimpleNamespace(send_frames=sent.__setitem__)),
+    )
+    announcer = announce.AddressAnnouncer(lambda: intent, loop)
+
+    def announced(now: Topology, generation: int) -> dict[str, list[int]]:
+        sent.clear()
+        intent["t"] = Stored(now, generation, {"lan": 1, "alien": 2})
+        announcer._look()
+        return sent
+
+    assert announced(topology({"c": "10.0.0.5/24"}), 1) == {}
+    assert announced(topology({"a": "10.0.0.5/24"}), 2) == {"br-a": [2, 5], "br-b": [1, 3]}
+    migrated = topology({"a": "10.0.0.5/24"}, {**MACHINES, "a": "br-b", "b": "br-a"})
+    assert announced(migrated, 2) == {"br-a": [2, 5], "br-b": [3]}
+    assert announced(migrated, 2) == {}
