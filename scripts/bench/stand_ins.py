@@ -1,16 +1,16 @@
-"""Device drivers for a daemon whose ports are numbers without devices: what is wanted is there at once."""
+"""Stand-ins for the netlink and OVSDB drivers: changes apply in memory, and no devices are created."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.ofports import Numbering
-from vswitchctl.model.host_device import DeviceUse
 from vswitchctl.model.plan import Action, Change, Failure, Kind
 from vswitchctl.model.queue import PortQueue
 from vswitchctl.model.state import NetlinkState, ObservedNetlink, ObservedOvs, OvsState, PortKey
+from vswitchctl.reconcile.remote.switches import NoKernel
 
 BRIDGE = "br0"
 """The only one."""
@@ -18,7 +18,7 @@ BRIDGE = "br0"
 
 @dataclass
 class Devices:
-    """Both device drivers of the loop: what is wanted is there at once."""
+    """The observed state of both drivers."""
 
     netlink: ObservedNetlink = field(
         default_factory=lambda: ObservedNetlink(NetlinkState(), {}, {}, {}, frozenset())
@@ -28,7 +28,7 @@ class Devices:
     )
 
 
-class NetlinkStandIn:
+class NetlinkStandIn(NoKernel):
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
 
@@ -39,7 +39,7 @@ class NetlinkStandIn:
         return self._devices.netlink
 
     def apply(
-        self, changes: Sequence[Change], progress: Callable[[int], None] | None = None
+        self, changes: Iterable[Change], progress: Callable[[int], None] | None = None
     ) -> list[Failure]:
         was = self._devices.netlink
         owned = NetlinkState(dict(was.owned.namespaces), dict(was.owned.linux_bridges), dict(was.owned.veths))
@@ -52,18 +52,6 @@ class NetlinkStandIn:
             _make(kinds[change.kind], change)
         self._devices.netlink = ObservedNetlink(owned, {}, {}, {}, frozenset())
         return []
-
-    def qdiscs(self) -> Mapping[str, str]:
-        return {}
-
-    def speeds(self, names: Collection[str]) -> Mapping[str, int]:
-        return {}
-
-    def ingress_filtered(self) -> frozenset[str]:
-        return frozenset()
-
-    def uses(self, names: Collection[str]) -> dict[str, DeviceUse]:
-        return {}
 
 
 class OvsStandIn:
