@@ -258,8 +258,6 @@ class RemoteSwitches(Watcher):
 
     def _look(self, name: str, stored: Stored) -> tuple[Stored, Mapping[str, RemoteSwitch]]:
         known = self._known.get(name)
-        if known is not None and known[0] is stored:
-            return known
         if known is not None and same(_places(known[0].topology), _places(stored.topology)):
             return stored, known[1]
         return stored, remote_switches(stored.topology)
