@@ -98,9 +98,8 @@ class FlowReplica:
     def settle_whole(self, bridge: str, desired: PartedTable) -> None:
         """As `settle`, and keep one copy of the flows' bytes: the desired ones replace those read."""
         observed, whole = self._flows[bridge], desired.whole
-        if next(iter(observed.owned), None) is not next(
-            iter(whole), None
-        ):  # else it has those that were sent
+        is_shared = next(iter(observed.owned), None) is next(iter(whole), None)  # the keys that were sent
+        if not is_shared:
             self._flows[bridge] = replace(observed, owned=dict(whole))
         desired.free_whole()
         self.settle(bridge, desired)
