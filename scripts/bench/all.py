@@ -1,4 +1,4 @@
-"""Every benchmark in turn, and the table of docs/performance.md: 7 to 10 minutes on two quiet cores.
+"""Every benchmark in turn, and the table of docs/performance.md: 7 to 11 minutes on two quiet cores.
 
     scripts/bench/all                              the table, as Markdown
     scripts/bench/all --write docs/performance.md  and in its place on the page

@@ -34,7 +34,7 @@ ARGUMENTS: Mapping[str, tuple[str, ...]] = {
     "migration": ("--rounds", "5"),
     "conntrack": ("--counts", "10000"),
 }
-"""Benchmark -> what all of them together take 7 to 10 minutes with."""
+"""Benchmark -> what all of them together take 7 to 11 minutes with."""
 
 
 def seconds(milliseconds: float) -> str:
