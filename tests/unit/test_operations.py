@@ -6,6 +6,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -13,6 +14,7 @@ from anyio import CapacityLimiter
 
 from vswitchctl.api.operations import wait_for_end
 from vswitchctl.errors import NotFound
+from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.state import Owner
 from vswitchctl.model.views import OperationState, OperationView
 from vswitchctl.operations.cluster import Everywhere
@@ -52,10 +54,15 @@ class Passes:
     def begin(self) -> None:
         self.number += 1
 
-    def end(self, *, stale: str = "", changes: int = 0, **outcomes: Outcome) -> None:
+    def publish(self, done: Pass) -> None:
         with self._changed:
-            self.state = Pass(self.number, outcomes, stale=stale, changes=changes), PassStep()
+            self.state = done, PassStep()
             self._changed.notify_all()
+
+    def end(self, *, stale: str = "", changes: int = 0, **outcomes: Outcome) -> None:
+        before = self.state[0]
+        self.publish(Pass(self.number, outcomes, stale=stale, changes=changes))
+        self.watcher.passed(before, self.state[0], Doings())
 
 
 def outcome(generation: int = 1, *, gone: bool = False, failed: bool = False, waits: bool = False) -> Outcome:
@@ -203,10 +210,8 @@ def test_a_caller_is_answered_at_the_end_of_the_pass_that_settles_it(
 ) -> None:
     def finish() -> None:
         for one in (outcome(waits=True), outcome()):
-            before = passes.state[0]
             passes.begin()
             passes.end(t=one)
-            passes.watcher.passed(before, passes.state[0], Doings())
 
     began = time.monotonic()
     assert answered(operations, started(operations), finish, seconds=60).state is OperationState.DONE
@@ -263,14 +268,12 @@ def test_the_journal_tells_how_each_goes_on(operations: Operations, passes: Pass
     passes.begin()
     operations.step(PassStep(0, 3, "ports"))
     passes.end(t=outcome(failed=True), changes=3)
-    operations.passed(Pass(), passes.state[0], Doings())
     operations.get(view.id)
     destroy = started(operations, "destroy")
     passes.begin()
-    passes.end(t=outcome(gone=True), changes=1)
     assert operations.running() == 1
-    assert operations.get(destroy.id).state is OperationState.DONE, "whoever asks first has it written down"
-    operations.passed(Pass(), passes.state[0], Doings())
+    passes.end(t=outcome(gone=True), changes=1)
+    assert operations.get(destroy.id).state is OperationState.DONE
     operations.step(PassStep(0, 3, "of nobody"))
     assert operations.running() == 0
     assert [(event.kind, event.message, event.fields["operation"]) for event in journal.after(0).events] == [
@@ -280,3 +283,21 @@ def test_the_journal_tells_how_each_goes_on(operations: Operations, passes: Pass
         ("operation.begun", "destroy of t has begun", destroy.id),
         ("operation.ended", "destroy of t is done: 1 change", destroy.id),
     ]
+
+
+def test_it_ends_after_the_events_of_its_pass_whoever_asks_meanwhile(passes: Passes) -> None:
+    """The loop publishes a pass, then its watchers record the events, then `Operations` is called."""
+    journal = Journal()
+    operations = Operations(passes, journal)  # type: ignore[arg-type]
+    view = started(operations)
+    passes.begin()
+    passes.publish(Pass(passes.number, {"t": outcome()}))
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(operations.wait, view.id, view, 60)
+        assert operations.get(view.id).state is OperationState.RUNNING
+        assert operations.wait(view.id, view, 0.05).state is OperationState.RUNNING
+        journal.record(NewEvent(EventKind.TOPOLOGY_APPLIED, "t is as declared", "t"))
+        operations.passed(Pass(), passes.state[0], Doings())
+        assert waiting.result(30).state is OperationState.DONE
+    kinds = [event.kind for event in journal.after(0).events]
+    assert kinds == ["operation.begun", "topology.applied", "operation.ended"]

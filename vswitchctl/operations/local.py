@@ -4,6 +4,9 @@ An operation has no thread of its own: its state is derived from the passes of t
 whenever a caller waits for it. A topology is settled by the first pass that began after the operation
 did, saw what it stored, and left it verified or with a failure; a `pending` one (a port that Open vSwitch has
 not numbered, an uplink that is not plugged in) is waited for.
+
+A pass counts once the loop has called `passed`: the watchers before this one have recorded its events by
+then, so the end of an operation follows the events of what it made.
 """
 
 from __future__ import annotations
@@ -47,11 +50,13 @@ class Operations(Watcher):
     def __init__(self, loop: Loop, journal: Journal | None = None) -> None:
         self._loop = loop
         self._journal = journal or Journal()
-        self._lock = threading.Lock()
+        self._lock = threading.Condition()
         self._all: OrderedDict[str, _Operation] = OrderedDict()
         self._running: set[str] = set()
         self._at_end: dict[object, tuple[str, Callable[[], None]]] = {}
-        loop.watch(self)
+        with self._lock:
+            loop.watch(self)
+            self._passed = loop.current()[0].number
 
     def moment(self) -> int:
         """To take before storing a change: passes that have begun by then do not count for it."""
@@ -112,6 +117,9 @@ class Operations(Watcher):
 
     def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
         """Record the end of operations that this pass settles."""
+        with self._lock:
+            self._passed = after.number
+            self._lock.notify_all()
         for one in tuple(self._running):
             with suppress(NotFound):  # evicted meanwhile by newer operations
                 self.get(one)
@@ -124,8 +132,9 @@ class Operations(Watcher):
                 raise NotFound(
                     f"no operation '{operation_id}'", "the daemon forgets operations when it restarts"
                 )
-            if operation.view.state not in FINISHED:
-                operation = replace(operation, view=_look(operation, *self._loop.current()))
+            last, step = self._loop.current()
+            if operation.view.state not in FINISHED and last.number <= self._passed:
+                operation = replace(operation, view=_look(operation, last, step))
                 self._all[operation_id] = operation
                 self._ended(operation.view)
             return operation.view
@@ -180,7 +189,7 @@ class Operations(Watcher):
         """Block until it differs from `seen` in more than time, or for `timeout` seconds. Raises NotFound."""
         deadline = time.monotonic() + timeout
         while True:
-            state = self._loop.current()
+            state = self._counted(deadline - time.monotonic())
             view = self.get(operation_id)
             left = deadline - time.monotonic()
             if seen is None or left <= 0 or view.state in FINISHED:
@@ -188,6 +197,13 @@ class Operations(Watcher):
             if view.model_copy(update={"seconds": seen.seconds}) != seen:
                 return view
             self._loop.wait(state, left)
+
+    def _counted(self, timeout: float) -> tuple[Pass, PassStep]:
+        """The loop's state, once its last pass counts or after `timeout` seconds."""
+        last, step = self._loop.current()
+        with self._lock:
+            self._lock.wait_for(lambda: last.number <= self._passed, timeout)
+        return last, step
 
 
 def _look(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
