@@ -75,10 +75,23 @@ class GuestLab(Lab):
         (host,) = (host for host in HYPERVISORS if name in self.virsh(host, *running).split())
         return host
 
-    def connections(self, host: str, name: str) -> str:
-        """Those of a guest that a host knows. Its former host forgets a ping after 30 s."""
-        address = self._guests[name].net.partition("/")[0]
+    def connections(self, host: str, name: str, leased: str = "") -> str:
+        """Those of a guest that a host knows. Its former host forgets a ping after 30 s.
+
+        leased: its address, where it has one by DHCP.
+        """
+        address = leased or self._guests[name].net.partition("/")[0]
         return self.run(host, "sh", "-c", f"ovs-appctl dpctl/dump-conntrack | grep -w {address}; true")
+
+    def ported(self, host: str, name: str) -> bool:
+        """Whether a guest has a port on a host."""
+        nic = f'external_ids:attached-mac="{self._guests[name].mac}"'
+        return bool(self.run(host, "ovs-vsctl", "--bare", "--columns=name", "find", "interface", nic))
+
+    def moves(self, name: str) -> set[str]:
+        """The hand-overs of a guest in the database. Those of others come and go at their own times."""
+        rows = self.run("hv1", "ovsdb-client", "dump", "-f", "csv", f"unix:{INTENT}", "vswitchctl", "Move")
+        return {row for row in rows.splitlines() if name in row.split(",")}
 
     def left(self, host: str, name: str) -> str:
         """What a host has of a guest that is on another one: its port, flows, announcement."""

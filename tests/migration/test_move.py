@@ -9,10 +9,6 @@ from tests.system.conftest import until
 from vswitchctl.model.migrations import MigrationView, Outcome, Step
 
 
-def moves(hosts: GuestLab) -> str:
-    return hosts.run("hv1", "ovsdb-client", "dump", "unix:/run/vswitchctl/intent.sock", "vswitchctl", "Move")
-
-
 def recorded(hosts: GuestLab) -> list[MigrationView]:
     """What a host that has no part in it tells, the latest first."""
     found = json.loads(hosts.run("hv3", "vswitchctl", "migrations", "--json"))
@@ -42,9 +38,3 @@ def test_it_goes_and_comes_back_and_every_host_tells_of_it(hosts: GuestLab) -> N
         assert one.connections and one.flows and one.paused_ms
         assert steps(one) >= set(Step) - {Step.CONNECTIONS_RENEWED}
     assert f"stood still for {back.paused_ms} ms\n{back.connections} connection" in said
-
-
-def ported(hosts: GuestLab, host: str) -> bool:
-    """Whether the guest has a port on a host."""
-    nic = 'external_ids:attached-mac="52:54:00:aa:00:01"'
-    return bool(hosts.run(host, "ovs-vsctl", "--bare", "--columns=name", "find", "interface", nic))

@@ -10,7 +10,7 @@ import pytest
 
 from tests.migration.guests import OTHER, GuestLab
 from tests.migration.lifecycle import COMES, when
-from tests.migration.test_move import moves, ported, recorded
+from tests.migration.test_move import recorded
 from tests.migration.traffic import Peer, Stream, console, generate, open_streams, peer, streams
 from tests.system.conftest import until
 
@@ -82,16 +82,16 @@ def test_ended_by_ctrl_c_it_stays_and_then_goes_by_other_ways(hosts: GuestLab, t
     source = hosts.where("db")
     target = OTHER[source]
     migrate = "vswitchctl", "migrate", "db", "--to"
-    moved = moves(hosts)
+    moved = hosts.moves("db")
     with hosts.process(source, *migrate, target, "--bandwidth", "1") as command:
-        until(lambda: ported(hosts, target), "its port is made there")
+        until(lambda: hosts.ported(target, "db"), "its port is made there")
         until(lambda: "tcp," in hosts.connections(target, "db"), "its connections are known there")
         hosts.run(source, "pkill", "-INT", "-f", " ".join(migrate))
         said, _ = command.communicate(timeout=60)
     assert (command.returncode, said) == (130, "error: its migration was aborted; it stays where it was\n")
     assert hosts.where("db") == source
     until(lambda: hosts.left(target, "db") + hosts.connections(target, "db") == "", "nothing is left there")
-    assert moves(hosts) == moved
+    assert hosts.moves("db") == moved
     until(lambda: "a person ended it" in recorded(hosts)[0].reason, "it is recorded")
     with console(hosts, "db") as guest:
         assert_whole(streams(guest, talked.ask()["sent"]), 0)

@@ -6,21 +6,21 @@ import json
 import re
 
 from tests.migration.guests import GuestLab
-from tests.migration.test_move import moves, ported, recorded
+from tests.migration.test_move import recorded
 from tests.system.conftest import until
 from vswitchctl.model.migrations import Outcome
 
 
 def test_the_daemon_of_the_host_it_goes_to_was_away_meanwhile(hosts: GuestLab) -> None:
-    before = moves(hosts)
     hosts.ok("fail", "daemon", "hv2")
     hosts.migrate("db", "hv1", "hv2")
     assert not hosts.pinged("db")
     hosts.ok("heal")
     until(lambda: hosts.pinged("db"), "it answers from hv2")
+    assert hosts.moves("db")
     hosts.migrate("db", "hv2", "hv1")
     until(lambda: hosts.pinged("db"), "it answers from hv1 again")
-    until(lambda: moves(hosts) == before, "nothing is left of it")
+    until(lambda: not hosts.moves("db"), "nothing is left of it")
 
 
 def test_it_is_reached_where_it_runs_while_its_memory_is_still_fetched(hosts: GuestLab) -> None:
@@ -48,7 +48,6 @@ def test_a_namespace_goes_with_its_connections_and_back(hosts: GuestLab) -> None
         last = recorded(hosts)[0]
         return (last.domain, last.to_host) if last.outcome is Outcome.FINISHED else None
 
-    before = moves(hosts)
     for _ in range(2):
         hosts.run("hv1", "ip", "netns", "exec", "gate", "ping", "-c1", "-W5", "-e", "4242", "10.1.0.3")
         for source, target in (("hv1", "hv2"), ("hv2", "hv1")):
@@ -58,7 +57,7 @@ def test_a_namespace_goes_with_its_connections_and_back(hosts: GuestLab) -> None
             until(lambda: finished() == ("gate", target), "it is recorded")  # noqa: B023
             listed = json.loads(hosts.run(target, "vswitchctl", "conns", "gate", "--host", target, "--json"))
             assert 4242 in {one["original"]["icmp_id"] for one in listed}, listed
-        until(lambda: moves(hosts) == before, "nothing is left of it")
+        until(lambda: not hosts.moves("gate"), "nothing is left of it")
 
 
 def test_a_host_is_evacuated_of_what_can_go(hosts: GuestLab) -> None:
@@ -66,7 +65,7 @@ def test_a_host_is_evacuated_of_what_can_go(hosts: GuestLab) -> None:
     hosts.define("hv1", "stray", "52:54:00:aa:00:99", "10.1.0.99/24")
     slow = hosts.process("hv1", "vswitchctl", "evacuate", "hv1", "--bandwidth", "1", "--json")
     with slow:
-        until(lambda: ported(hosts, "hv2"), "a guest is on its way")
+        until(lambda: hosts.ported("hv2", "db"), "a guest is on its way")
         hosts.run("hv1", "pkill", "-INT", "-f", "vswitchctl evacuate")
         told, _ = slow.communicate(timeout=60)
     results = {one["guest"]: one for one in json.loads(told)}
