@@ -6,6 +6,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -157,11 +158,35 @@ def test_a_machine_has_its_network_where_it_is_started(
     until(lambda: place() == ("hv1", address))
 
 
+@pytest.mark.parametrize("undefined", [False, True])
+def test_the_report_on_a_machine_that_has_migrated_waits_for_its_hand_over(
+    hosts: tuple[IntentDatabase, IntentDatabase], monkeypatch: pytest.MonkeyPatch, undefined: bool
+) -> None:
+    """Its new host has not reported its arrival yet. Without the row, its connections would stay behind."""
+    one, other = hosts
+    one.write(site(), {})
+    other.wait_until(lambda stored: stored is not None, "site")
+    first, second = Here("hv1", one), Here("hv2", other)
+    gone = first.undefine if undefined else partial(first.look, active=False)
+    first.look(active=True)
+    until(lambda: other.read()["site"].members)
+    first.migrated = True
+    gone()
+    second.look(active=True)
+    until(lambda: "hv2" in {member.host for member in one.read()["site"].members})
+    gone()
+    assert {member.host for member in one.read()["site"].members} == {"hv1", "hv2"}
+    monkeypatch.setattr("vswitchctl.vms.membership.SETTLED", 0.0)
+    gone()
+    assert {member.host for member in one.read()["site"].members} == {"hv2"}
+
+
 class Here(Membership):
     """The reports of a host with one domain."""
 
     def __init__(self, host: str, database: IntentDatabase) -> None:
         super().__init__(host, database, SimpleNamespace(domains=self), Journal(), lambda _: False)
+        self.migrated = False
 
     def look(self, *, active: bool) -> None:
         nic = DomainInterface("52:54:00:00:00:01", "network", source="web")
@@ -169,8 +194,15 @@ class Here(Membership):
         self.now = ObservedDomains((Domain("qemu:///system", "vm1", "uuid-1", state, active, (nic,)),), ())
         self._report()
 
+    def undefine(self) -> None:
+        self.now = ObservedDomains()
+        self._report()
+
     def read(self) -> ObservedDomains:
         return self.now
+
+    def has_left(self, uuid: str) -> bool:
+        return self.migrated
 
 
 def until(reached: Callable[[], object]) -> None:

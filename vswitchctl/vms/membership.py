@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Mapping, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -154,7 +154,7 @@ class Membership(Watcher):
         }
         own = {key[1:]: one for key, one in reported.items() if key[0] == self.host}
         foreign_reports = {key[1:] for key in reported if key[0] != self.host}
-        there = _elsewhere(self.host, intent, arrivals)
+        there = _elsewhere(self.host, intent, arrivals) | self._migrated(own)
         named = joining_nics(self._wanted(), domains, [stored.declared for stored in intent.values()])
         here = {(nic.domain, nic.mac): nic for nic in named}
         found = {domain.uuid: domain for domain in domains.domains}
@@ -187,6 +187,11 @@ class Membership(Watcher):
         self._tell(intent, {domain for domain, _ in own})
         self._reported, self._coming = (domains, intent), arrivals
         return SETTLED if self._left else None
+
+    def _migrated(self, nics: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
+        """Those that libvirt has sent to another host, whose daemon may be slow to report them."""
+        driver = self.loop.domains
+        return {key for key in nics if driver is not None and driver.has_left(key[0])}
 
     def _tell(self, intent: Intent, domains: Set[str]) -> None:
         """Record which of this host's NICs joined a network, or were refused, since the last call.

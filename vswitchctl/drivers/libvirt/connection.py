@@ -35,6 +35,9 @@ FIRST_RETRY, LAST_RETRY = 0.25, 5.0
 _LEAVES: Final = (libvirt.VIR_DOMAIN_EVENT_SUSPENDED, libvirt.VIR_DOMAIN_EVENT_SUSPENDED_MIGRATED)
 """Event and detail of a domain that is paused on the source host of its migration."""
 
+_RUNS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
+"""Events of a domain that is back, or whose migration has failed."""
+
 _DOMAIN_EVENTS: Final = (
     libvirt.VIR_DOMAIN_EVENT_ID_DEVICE_ADDED,
     libvirt.VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED,
@@ -64,7 +67,8 @@ class Connection:
 
     on_leaving: called at once where a domain pauses for its migration to another host; on_change follows when
     libvirt has described it. paused: by name and UUID of a domain, the time.monotonic() of its last migration
-    to another host, and the downtime in ms.
+    to another host, and the downtime in ms. left: UUIDs of domains that were paused for such a migration, and
+    have not run here since.
     """
 
     def __init__(
@@ -73,6 +77,7 @@ class Connection:
         self.uri = uri
         self.told = LibvirtState(silent=f"libvirt at {uri} has not answered yet")
         self.paused: dict[str, tuple[float, int]] = {}
+        self.left: set[str] = set()
         self._on_change = on_change
         self._on_leaving = on_leaving or on_change
         self._wake = threading.Condition()
@@ -175,8 +180,11 @@ class Connection:
         with self._wake:
             if (event, detail) == _LEAVES:
                 self._leaving.add(uuid)
+                self.left.add(uuid)
             else:
                 self._leaving.discard(uuid)
+            if event in _RUNS:
+                self.left.discard(uuid)
             self._asked.discard(uuid)
             self._coming.discard(uuid)
         self._mark(uuid)

@@ -189,6 +189,10 @@ class LibvirtDriver:
         times = (connection.paused.get(name) for connection in self._connections)
         return next((moment[1] for moment in times if moment is not None and moment[0] >= since), None)
 
+    def has_left(self, uuid: str) -> bool:
+        """Whether a domain last stopped here for a live migration to another host. Does not block."""
+        return any(uuid in connection.left for connection in self._connections)
+
     def _connection(self, domain: Domain) -> Connection:
         return next(connection for connection in self._connections if connection.uri == domain.uri)
 
