@@ -93,7 +93,10 @@ class NatPlan:
         here: Collection[str],
     ) -> None:
         numbers = router_numbers(topology)
-        self._entries = {network: entry_bridges(topology, {network}) for network in sharing_routers(topology)}
+        self._entries = dict[str, frozenset[str]]()
+        if outer := sharing_routers(topology):
+            entries = entry_bridges(topology)
+            self._entries = {network: entries([network]) for network in outer}
         self._of = {
             network: {
                 name: _at_hosts(

@@ -32,10 +32,12 @@ Entries = frozenset[str]
 def switch_routers(topology: Topology, tags: Mapping[str, int]) -> tuple[tuple[Entries, SwitchRouter], ...]:
     """Every router, with the bridges that need it."""
     routers = all_routers(topology)
-    floating = floating_ranges(topology) if routers else {}
+    if not routers:
+        return ()
+    floating, entries = floating_ranges(topology), entry_bridges(topology)
     return tuple(
         (
-            entry_bridges(topology, networks_of(routers[name])),
+            entries(networks_of(routers[name])),
             _router(topology, tags, name, number, floating, routers[name]),
         )
         for name, number in router_numbers(topology).items()

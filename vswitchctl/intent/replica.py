@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache
+from functools import cache, partial
 from types import MappingProxyType
 from typing import Any, NamedTuple, cast
 from uuid import UUID
@@ -20,7 +20,7 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
 from vswitchctl.model.moves import Move
-from vswitchctl.topology.current_hosts import relocated
+from vswitchctl.topology.current_hosts import Relocation
 from vswitchctl.topology.failures import NONE_FAILED, Failed
 from vswitchctl.topology.members import MemberNodes
 
@@ -36,7 +36,7 @@ class _Entry:
     places: dict[UUID, Place]
     stored: Stored | None = None
     joined: MemberNodes = field(default_factory=MemberNodes)
-    current: Latest[Stored] = field(default_factory=lambda: Latest(_current))
+    current: Latest[Stored] = field(default_factory=lambda: Latest(partial(_current, Relocation())))
 
 
 class Replica:
@@ -187,7 +187,7 @@ class Replica:
         return entry.stored
 
 
-def _current(stored: Stored, handed: tuple[Move, ...], broken: Failed) -> Stored:
+def _current(relocated: Relocation, stored: Stored, handed: tuple[Move, ...], broken: Failed) -> Stored:
     """A topology as it is now: with migrated VMs at their new hosts, and without failed tunnels."""
     moved = relocated(stored, handed)
     return replace(moved, failed=broken) if broken else moved

@@ -7,7 +7,7 @@ A thread re-evaluates the state at each change in libvirt, the database or the s
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 
 from vswitchctl.drivers.conntrack.select import REFRESH
@@ -19,20 +19,21 @@ from vswitchctl.migration.departed import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, port_flows
 from vswitchctl.migration.incoming import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import Holders
+from vswitchctl.migration.machines import Machines
 from vswitchctl.migration.namespaces import namespaces
-from vswitchctl.migration.state_machine import Guest, GuestState, desired_reports
-from vswitchctl.model.domains import Domain, ObservedDomains
+from vswitchctl.migration.state_machine import Guest, desired_reports
+from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.moves import Arrival, Move
-from vswitchctl.model.placement import placement
-from vswitchctl.model.topology import Vm
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.current_hosts import base_of
 from vswitchctl.worker import Worker
 
 SEND_SECONDS = scaled(10.0)
 """Timeout for the database to take a handover that a caller waits for."""
+
+_Keys = Set[tuple[str, str]]
+"""Topology and node of guests."""
 
 
 @dataclass(slots=True)
@@ -48,9 +49,11 @@ class MigrationCoordinator(Watcher):
     holders: Holders
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
+    _machines: Machines = field(init=False)
     _worker: Worker = field(init=False)
 
     def __post_init__(self) -> None:
+        self._machines = Machines(self.host)
         self._worker = Worker("guests on their way", self._look)
 
     def start(self) -> None:
@@ -91,7 +94,9 @@ class MigrationCoordinator(Watcher):
         with self._handed:
             sent = dict(self._sent)
         moves, arrivals = self.store.guests_on_their_way()
-        guests = [*self.holders.look(self._guests(moves, arrivals)), *self._namespaces(moves, sent)]
+        coming = self.arriving.expected() | self.migrations.under_way()
+        machines = self.holders.look(self._guests(moves, arrivals, coming))
+        guests = [*machines, *self._namespaces(moves, sent, coming)]
         self.migrations.begin(guests)
         self._ask_incoming(guests)
         now = desired_reports(self.host, guests)
@@ -111,32 +116,13 @@ class MigrationCoordinator(Watcher):
             return MEASURED_SECONDS
         return REFRESH if self.announcer.waiting else None
 
-    def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> Iterator[Guest]:
+    def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
         """VMs of topologies with several hosts, this one among them."""
         observed = ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
-        domains = _by_name(observed.domains)
         last, _ = self.loop.current()
         ports = {} if last.ovs is None else last.ovs.ofports
-        vifs = {
-            (spec.vif.domain, spec.vif.attached_mac): key
-            for key, spec in last.desired.ovs.ports.items()
-            if spec.vif
-        }
-        for name, topology in self.store.documents().items():
-            if self.host not in topology.hosts:
-                continue
-            hosts = placement(topology)
-            for node, guest in topology.nodes.items():
-                if not isinstance(guest, Vm) or not guest.interfaces:
-                    continue
-                yield Guest(
-                    name, node, hosts.get(node, ""), base_of(topology, node),
-                    state=_state(domains.get(guest.domain), observed.silent),
-                    ported=all(vifs.get((guest.domain, mac)) in ports for mac in guest.nics),
-                    moves=tuple(entry for entry in moves if (entry.topology, entry.node) == (name, node)),
-                    arrivals=tuple(a for a in arrivals if (a.topology, a.node) == (name, node)),
-                    domain=guest.domain,
-                )  # fmt: skip
+        documents, desired = self.store.documents(), last.desired.ovs.ports
+        return self._machines.guests(documents, observed, desired, ports, moves, arrivals, coming)
 
     def _ask_incoming(self, guests: Collection[Guest]) -> None:
         """Learn early which guests of other hosts start here as they come: there is much to prepare."""
@@ -148,8 +134,9 @@ class MigrationCoordinator(Watcher):
             if guest.at != self.host and guest.domain in starting:
                 self.loop.domains.ask_incoming(starting[guest.domain])
 
-    def _namespaces(self, moves: Collection[Move], sent: Mapping[tuple[str, str], str]) -> Iterator[Guest]:
-        coming = self.arriving.expected() | self.migrations.under_way()
+    def _namespaces(
+        self, moves: Collection[Move], sent: Mapping[tuple[str, str], str], coming: _Keys
+    ) -> Iterator[Guest]:
         if not (moves or sent or coming):
             return iter(())
         last, _ = self.loop.current()
@@ -167,17 +154,3 @@ class MigrationCoordinator(Watcher):
 def _ports(done: Pass) -> tuple[object, ...]:
     """Those that are there, and those that are to be: the same objects as long as nothing changes."""
     return done.ovs and done.ovs.ofports, done.desired.ovs.ports
-
-
-def _by_name(domains: Collection[Domain]) -> dict[str, Domain]:
-    """Domains by name and by UUID."""
-    return {name: domain for domain in domains for name in (domain.name, domain.uuid)}
-
-
-def _state(domain: Domain | None, silent: Collection[str]) -> GuestState:
-    """silent: URIs of libvirt daemons that do not answer."""
-    if silent if domain is None else domain.uri in silent:
-        return GuestState.UNKNOWN
-    if domain is None or not domain.active or domain.starting:
-        return GuestState.ABSENT
-    return {"in": GuestState.COMING, "out": GuestState.LEAVING, "": GuestState.RUNNING}[domain.migration]

@@ -158,8 +158,8 @@ class ConnectionReceiver:
 
     def _follow(self, guests: Collection[Guest]) -> bool:
         """Transfer what is due; returns whether every source host has answered."""
-        intent, answered = self.read(), True
-        for guest in guests:
+        intent, expected, answered = self.read(), self.expected(), True
+        for guest in (one for one in guests if (one.topology, one.node) in expected):
             for end, zone in _zones(intent.get(guest.topology), guest.node):
                 interface = self._coming.get((guest.topology, end))
                 if interface is None:

@@ -13,7 +13,7 @@ from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.placement import placement
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Namespace, Topology, link_name, links_of
-from vswitchctl.topology.current_hosts import base_of, whereabouts
+from vswitchctl.topology.current_hosts import bases, whereabouts
 
 
 def namespaces(
@@ -35,7 +35,7 @@ def namespaces(
         if topology is None or not isinstance(topology.nodes.get(node), Namespace):
             continue
         own = tuple(move for move in moves if (move.topology, move.node) == (name, node))
-        home, base = placement(topology).get(node, ""), base_of(topology, node)
+        home, base = placement(topology).get(node, ""), bases(topology).get(node, "")
         state, arrivals = GuestState.ABSENT, tuple[Arrival, ...]()
         if whereabouts(own, home, base) == host:
             to = sent.get((name, node), host)

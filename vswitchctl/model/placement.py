@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from vswitchctl.memo import Latest
 from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology, split_end
 
 HOME = ""
@@ -57,6 +58,15 @@ def placement(topology: Topology) -> Mapping[str, str]:
     """
     if not topology.hosts:
         return dict.fromkeys(topology.nodes, HOME)
+    return _LAST_PLACEMENT(topology)
+
+
+def layout_parts(topology: Topology) -> tuple[object, ...]:
+    """All that `placement` reads: the same objects after a change of policy. For `memo.Latest`."""
+    return topology.nodes, topology.links, topology.hosts
+
+
+def _on_hosts(topology: Topology) -> Mapping[str, str]:
     only = _only_host(topology)
     own = {name: _own_place(node, only) for name, node in topology.nodes.items()}
     known_hosts = {name: place for name, place in own.items() if place is not None}
@@ -79,6 +89,10 @@ def placement(topology: Topology) -> Mapping[str, str]:
             name: only for name, node in kinds if name not in known_hosts and not isinstance(node, Spanning)
         }
     return known_hosts
+
+
+_LAST_PLACEMENT: Final = Latest(_on_hosts, layout_parts)
+"""One compile asks a dozen times."""
 
 
 def daemons(topology: Topology) -> Mapping[str, str]:

@@ -9,15 +9,19 @@ from __future__ import annotations
 from collections import ChainMap, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from typing import NamedTuple, cast
 
 import networkx as nx
 
+from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.moves import Move
-from vswitchctl.model.placement import placement
+from vswitchctl.model.placement import layout_parts, placement
 from vswitchctl.model.topology import (
     SEPARATE,
     Bridge,
+    Link,
+    Node,
     Overlay,
     Topology,
     Uplink,
@@ -29,82 +33,127 @@ from vswitchctl.model.topology import (
 )
 
 
+class _Moved(NamedTuple):
+    """The layout after migrations. declared: entity of a moved link -> that of the link in the file.
+
+    former, moves: see `Stored`.
+    """
+
+    nodes: Mapping[str, Node]
+    links: tuple[Link, ...]
+    declared: Mapping[str, str]
+    former: frozenset[tuple[str, str]]
+    moves: tuple[Move, ...]
+
+
+class Relocation:
+    """As `relocated`. Where only the policy changed, the layout is the same objects, and is not compiled."""
+
+    def __init__(self) -> None:
+        self._moved = Latest(_moved, lambda topology, moves: (*layout_parts(topology), moves))
+
+    def __call__(self, stored: Stored, moves: tuple[Move, ...]) -> Stored:
+        if not moves:
+            return stored
+        moved = self._moved(stored.topology, moves)
+        stored = replace(stored, former=moved.former) if moved.former else stored
+        if not moved.declared:
+            return stored
+        changed = stored.topology.model_copy(update={"links": moved.links, "nodes": moved.nodes})
+        lines = {entity: stored.source(declared) or "" for entity, declared in moved.declared.items()}
+        sources = ChainMap(lines, cast(dict[str, str], stored.sources))  # only the first would be written
+        return replace(stored, topology=changed, sources=sources, moves=moved.moves)
+
+
 def relocated(stored: Stored, moves: Iterable[Move]) -> Stored:
     """The topology with each node at a bridge of its current host, and the bridges that it came from."""
-    topology, found = stored.topology, defaultdict[str, list[Move]](list)
+    return Relocation()(stored, tuple(moves))
+
+
+def _moved(topology: Topology, moves: Iterable[Move]) -> _Moved:
+    found = defaultdict[str, list[Move]](list)
     for move in moves:
         if may_move(topology.nodes.get(move.node)):
             found[move.node].append(move)
-    if not found:
-        return stored
     places = placement(topology)
-    links, sources, former = list(topology.links), dict[str, str](), set[tuple[str, str]]()
+    stand_in = StandIns(topology, places)
+    links, declared, former = list(topology.links), dict[str, str](), set[tuple[str, str]]()
     nodes = dict(topology.nodes)
     for number, link in enumerate(links):
         for end, other in link.ways:
             node = split_end(end)[0]
-            host = whereabouts(found.get(node, ()), places.get(node, ""), other)
-            came = max((move.number, move.host) for move in found[node])[1] if node in found else host
-            left = None if came == host else stand_in(topology, places, other, came)
+            if node not in found:
+                continue
+            host = whereabouts(found[node], places.get(node, ""), other)
+            came = max((move.number, move.host) for move in found[node])[1]
+            left = None if came == host else stand_in(other, came)
             if left is not None:
                 former.add((end, left))
-            bridge = None if host == places.get(node) else stand_in(topology, places, other, host)
-            if node in found and bridge is not None:
+            bridge = None if host == places.get(node) else stand_in(other, host)
+            if bridge is not None:
                 links[number] = moved = link.model_copy(update={"ends": (end, bridge)})
-                sources[f"links/{link_name(moved)}"] = stored.source(f"links/{link_name(link)}") or ""
+                declared[f"links/{link_name(moved)}"] = f"links/{link_name(link)}"
                 guest = nodes[node]
                 if may_move(guest) and guest.host is not None:
                     nodes[node] = guest.model_copy(update={"host": host})
-    stored = replace(stored, former=frozenset(former)) if former else stored
-    if links == list(topology.links):
-        return stored
-    changed = topology.model_copy(update={"links": tuple(links), "nodes": nodes})
     known = tuple(move for some in found.values() for move in some)
-    return replace(stored, topology=changed, sources=ChainMap(sources, dict(stored.sources)), moves=known)
+    return _Moved(nodes, tuple(links), declared, frozenset(former), known)
 
 
 def whereabouts(moves: Iterable[Move], home: str, base: str) -> str:
     """A node's host: the target of the last hand-over by a host that had it. home, base: by the file."""
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
+    if not valid:
+        return home
     handed = nx.DiGraph((move.host, move.to) for move in valid)
     had = {home, *(nx.descendants(handed, home) if home in handed else ())}
     return next((move.to for move in valid if move.host in had), home)
 
 
-def base_of(topology: Topology, node: str) -> str:
-    """The switch that a node is linked to in the file."""
-    return next((other for _, other, _ in links_of(topology, node)), "")
-
-
-def stand_in(topology: Topology, places: Mapping[str, str], bridge: str, host: str) -> str | None:
-    """The bridge of another host that replaces this one for a migrated node.
-
-    It is in the same overlay or on the same LAN, else the only one there is; None where that leaves none or a
-    choice.
-    """
-    there = [
-        name for name, node in topology.nodes.items() if isinstance(node, Bridge) and places.get(name) == host
-    ]
-    meshes = defaultdict[str, set[str]](set)
+def bases(topology: Topology) -> Mapping[str, str]:
+    """Node -> the switch that it is linked to in the file, the first where there are several."""
+    found = dict[str, str]()
     for link in topology.links:
         for end, other in link.ways:
-            node = topology.nodes.get(other)
-            if isinstance(node, Overlay):
-                meshes[other].add(end)
-            elif isinstance(node, Uplink) and node.lan not in (None, SEPARATE):
-                meshes[node.lan or ""].add(end)
-    together = {name for members in meshes.values() if bridge in members for name in members}
-    chosen = [name for name in there if name in together] or there
-    return chosen[0] if len(chosen) == 1 else None
+            found.setdefault(split_end(end)[0], other)
+    return found
+
+
+class StandIns:
+    """The bridges that replace one another for a migrated node. The topology is read once."""
+
+    def __init__(self, topology: Topology, places: Mapping[str, str]) -> None:
+        self._bridges = defaultdict[str | None, list[str]](list)
+        self._meshes = defaultdict[str, set[str]](set)
+        meshes = dict[str, str]()
+        for name, node in topology.nodes.items():
+            if type(node) is Bridge:  # `isinstance` is slow for others
+                self._bridges[places.get(name)].append(name)
+            elif type(node) is Overlay:
+                meshes[name] = name
+            elif type(node) is Uplink and node.lan not in (None, SEPARATE):
+                meshes[name] = node.lan or ""
+        for link in topology.links:
+            for end, other in link.ways:
+                if other in meshes:
+                    self._meshes[end].add(meshes[other])
+
+    def __call__(self, bridge: str, host: str) -> str | None:
+        """The bridge of another host that replaces this one.
+
+        It is in the same overlay or on the same LAN, else the only one there is; None where that leaves none
+        or a choice.
+        """
+        there = self._bridges[host]
+        chosen = [name for name in there if not self._meshes[name].isdisjoint(self._meshes[bridge])] or there
+        return chosen[0] if len(chosen) == 1 else None
 
 
 def destinations(topology: Topology, node: str) -> frozenset[str]:
     """Hosts that a node can migrate to: with a bridge for each of its links; its current one included."""
-    places = placement(topology)
-    bases = [other for _, other, _ in links_of(topology, node)]
-    return frozenset(
-        host for host in topology.hosts if all(stand_in(topology, places, base, host) for base in bases)
-    )
+    stand_in = StandIns(topology, placement(topology))
+    switches = [other for _, other, _ in links_of(topology, node)]
+    return frozenset(host for host in topology.hosts if all(stand_in(one, host) for one in switches))
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
@@ -114,14 +163,14 @@ def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, f
     """
     if host not in topology.hosts:
         return here, frozenset()
-    places = placement(topology)
+    stand_in = StandIns(topology, placement(topology))
     links, nodes, coming = [], {}, set[str]()
     for link in topology.links:
         for end, other in link.ways:
             node = topology.nodes.get(split_end(end)[0])
             if not isinstance(node, Vm) or split_end(end)[0] in here.nodes:
                 continue
-            bridge = stand_in(topology, places, other, host)
+            bridge = stand_in(other, host)
             if bridge is not None:
                 links.append(link.model_copy(update={"ends": (end, bridge)}))
                 nodes[split_end(end)[0]] = node

@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from ipaddress import ip_interface
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from vswitchctl.memo import Latest
 from vswitchctl.model.domains import VifKey
-from vswitchctl.model.placement import HOME, placement, remote_switches, tunnel_ends
+from vswitchctl.model.placement import HOME, is_switch, layout_parts, placement, remote_switches, tunnel_ends
 from vswitchctl.model.topology import Host, Topology, Vm
 from vswitchctl.model.vlan_interfaces import nic_of
 from vswitchctl.topology.graph import wires
@@ -96,6 +97,10 @@ class _Tunnels(NamedTuple):
 
 def _tunnels(topology: Topology) -> _Tunnels | None:
     """None where the topology has none."""
+    return _LAST_TUNNELS(topology) if topology.hosts else None
+
+
+def _find_tunnels(topology: Topology) -> _Tunnels | None:
     ends = {end.bridge for end in tunnel_ends(topology)}
     if not ends:
         return None
@@ -108,6 +113,10 @@ def _tunnels(topology: Topology) -> _Tunnels | None:
             for network in topology.networks
         },
     )
+
+
+_LAST_TUNNELS: Final = Latest(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
+"""Both the devices and the flows of one compile ask for them."""
 
 
 def _fitting(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
@@ -133,7 +142,7 @@ def _fitting(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
 
 def _way(topology: Topology, place: str) -> Host:
     """The underlay of a host; a remote switch has that of the host that manages it."""
-    switch = remote_switches(topology).get(place)
+    switch = remote_switches(topology).get(place) if is_switch(place) else None
     return topology.hosts.get(switch.manager if switch is not None else place, Host())
 
 

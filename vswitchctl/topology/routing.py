@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from ipaddress import (
     IPv4Address,
@@ -19,14 +19,12 @@ from ipaddress import (
 
 from vswitchctl.model.topology import (
     Bridge,
-    EndpointNode,
     LinuxBridge,
     Namespace,
     Network,
     Router,
     Topology,
     Uplink,
-    split_end,
 )
 
 AnyAddress = IPv4Address | IPv6Address
@@ -110,24 +108,26 @@ def is_routed(network: Network, address: str) -> bool:
     return any(ip_interface(address).ip in subnet for subnet in routed_subnets(network))
 
 
-def entry_bridges(topology: Topology, networks: Collection[str]) -> frozenset[str]:
-    """Open vSwitch bridges where frames of these networks enter: their endpoints, uplinks, Linux bridges."""
-    return frozenset(
-        other
-        for link in topology.links
-        for end, other in link.ways
-        if isinstance(topology.nodes.get(other), Bridge) and _leads_to(topology, end, networks)
-    )
+def entry_bridges(topology: Topology) -> Callable[[Iterable[str]], frozenset[str]]:
+    """For networks: the Open vSwitch bridges where their frames enter. The links are read once."""
+    bridges = {name for name, node in topology.nodes.items() if type(node) is Bridge}
+    found = defaultdict[str | None, set[str]](set)
+    for link in topology.links:
+        for end, other in link.ways:
+            for network in _networks_at(topology, end) if other in bridges else ():
+                found[network].add(other)
+    return lambda networks: frozenset(bridge for network in networks for bridge in found[network])
 
 
-def _leads_to(topology: Topology, end: str, networks: Collection[str]) -> bool:
-    node = topology.nodes.get(split_end(end)[0])
-    if isinstance(node, EndpointNode):
-        interface = topology.interface(end)
-        return interface is not None and interface.network in networks
+def _networks_at(topology: Topology, end: str) -> Iterable[str | None]:
+    """The networks of an endpoint, an uplink or a Linux bridge."""
+    interface = topology.interface(end)
+    if interface is not None:
+        return (interface.network,)
+    node = topology.nodes.get(end)
     if isinstance(node, Uplink):
-        return node.network in networks or not node.trunk.keys().isdisjoint(networks)
-    return isinstance(node, LinuxBridge) and node.network in networks
+        return node.network, *node.trunk
+    return (node.network,) if isinstance(node, LinuxBridge) else ()
 
 
 def uplinks_of(topology: Topology, network: str) -> list[str]:

@@ -1,0 +1,161 @@
+"""What a live migration costs a host among many VMs: ten times as many, about ten times the work at most.
+
+A switch-over is compiled while the VM stands still. Work is counted in calls of functions, which no load of
+the machine changes.
+"""
+
+from __future__ import annotations
+
+import cProfile
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from vswitchctl.compiler.compile import TopologyCompiler, provisional
+from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
+from vswitchctl.migration.machines import Machines
+from vswitchctl.model.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
+from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.placement import placement
+from vswitchctl.model.policy import Rule
+from vswitchctl.model.state import Facts
+from vswitchctl.model.topology import Topology
+from vswitchctl.pipeline.app import load_apps
+from vswitchctl.topology import validate
+from vswitchctl.topology.current_hosts import Relocation, relocated
+
+HOSTS = 5
+FEW, MANY = 50, 500
+MOST = 15
+"""Times the work for ten times the VMs. What grows with VMs x links takes 50 to 100."""
+
+MOVES = (Move("hv1", "t", "vm1", 1, "hv0", "br1"),)
+SHAPES = ("overlay", "lan", "dhcp", "nat", "guaranteed")
+
+
+def mac(number: int) -> str:
+    return f"52:54:00:00:{number >> 8:02x}:{number & 255:02x}"
+
+
+def stored(shape: str, vms: int) -> Stored:
+    """VMs with an ACL, spread over the hosts."""
+    on_lan = shape in ("lan", "nat", "guaranteed")
+    network: dict[str, Any] = {"tenant": "t", "subnets": ["10.0.0.0/16"]}
+    document: dict[str, Any] = {
+        "name": "t",
+        "hosts": {f"hv{host}": {"address": f"192.0.2.{host + 1}"} for host in range(HOSTS)},
+        "tenants": {"t": {}},
+        "networks": {"n": {**network, "dhcp": shape == "dhcp"}},
+        "acls": {"a": [{"direction": "in", "action": "deny"}]},
+    }
+    nodes: dict[str, Any] = {f"br{host}": {"kind": "bridge", "host": f"hv{host}"} for host in range(HOSTS)}
+    nodes["all"] = (
+        {"kind": "lan", "interface": "eth9", "trunk": {"n": 101}} if on_lan else {"kind": "overlay"}
+    )
+    links = [{"ends": [f"br{host}", "all"]} for host in range(HOSTS)]
+    interface: dict[str, Any] = {"network": "n", "acls": "a"}
+    if shape == "nat":
+        document["networks"]["n"]["gateway"] = "10.0.255.254"
+        document["networks"]["wan"] = {"tenant": "t", "subnets": ["203.0.113.0/24"], "gateway": "203.0.113.2"}
+        outside = {
+            "outside": "wan",
+            "nat": "203.0.113.10",
+            "routes": [{"to": "default", "via": "203.0.113.1"}],
+        }
+        document["routers"] = {"r": {"tenant": "t", "networks": ["n"], **outside}}
+        nodes["all"]["trunk"]["wan"] = 102
+    if shape == "guaranteed":
+        document["qos"] = {"sure": {"min_rate": "1mbit"}}
+        interface["qos"] = "sure"
+    for number in range(vms):
+        own = {**interface, "ip": f"10.0.{number // 250}.{number % 250 + 1}/16"}
+        name = f"vm{number}"
+        nodes[name] = {"kind": "vm", "tenant": "t", "domain": name, "interfaces": {mac(number): own}}
+        links.append({"ends": [f"{name}:{mac(number)}", f"br{number % HOSTS}"]})
+    topology = Topology.model_validate({**document, "nodes": nodes, "links": links})
+    assert not [finding for finding in validate(topology) if finding.severity == "error"]
+    tags, zones = allocate_tags(topology, {}), allocate_zones(topology, {}, ())
+    return Stored(topology, 1, tags, {}, zones, allocate_meters(topology, {}), dict(tags))
+
+
+def calls(work: Callable[[], object]) -> int:
+    profile = cProfile.Profile()
+    profile.runcall(work)
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+class Destination:
+    """hv0 with the ports of its own VMs, and that of the one that comes."""
+
+    def __init__(self, shape: str, vms: int) -> None:
+        self.stored = stored(shape, vms)
+        here = [1, *range(0, vms, HOSTS)]
+        vifs = {VifKey(f"vm{n}", mac(n)): Vif(f"vnet{n}", f"u-{n}", f"i-{n}") for n in here}
+        facts = Facts(
+            vms=VmFacts(vifs, frozenset(key.domain for key in vifs)), host="hv0", system_datapath=True
+        )
+        self._compiler, self._relocated = TopologyCompiler(load_apps()), Relocation()
+        self._facts = provisional(self._compiler.compile(self.stored, facts), facts)
+        self._compiler.compile(self.stored, self._facts)
+
+    def compile_moved(self) -> None:
+        now = self._relocated(self.stored, MOVES)
+        assert placement(now.topology)["vm1"] == "hv0"
+        self._compiler.compile(now, self._facts)
+
+    def change_a_rule(self) -> None:
+        change = PolicyChange("acls", "a", (Rule(direction="in", action="allow"),))
+        self.stored = replace(self.stored, topology=change.applied(self.stored.topology))
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_switch_over_among_ten_times_the_vms(shape: str) -> None:
+    few, many = (calls(Destination(shape, vms).compile_moved) for vms in (FEW, MANY))
+    assert many <= MOST * few
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_changed_rule_looks_at_no_vm_after_one_has_migrated(shape: str) -> None:
+    def work(vms: int) -> int:
+        host = Destination(shape, vms)
+        host.compile_moved()
+        host.change_a_rule()
+        return calls(host.compile_moved)
+
+    few, many = map(work, (FEW, MANY))
+    assert many < few + (MANY - FEW) / 10
+
+
+def test_what_is_kept_of_a_migration_follows_policy_and_layout() -> None:
+    kept, before = Relocation(), stored("overlay", FEW)
+    kept(before, MOVES)
+    change = PolicyChange("acls", "a", ())
+    for now in (replace(before, topology=change.applied(before.topology)), stored("overlay", FEW + 1)):
+        assert kept(now, MOVES) == relocated(now, MOVES)
+
+
+def test_the_guests_of_a_host_among_ten_times_the_vms() -> None:
+    def work(vms: int) -> int:
+        documents = {"t": stored("overlay", vms).topology}
+        return calls(lambda: Machines("hv1").guests(documents, ObservedDomains(), {}, (), MOVES, (), set()))
+
+    assert work(MANY) <= MOST * work(FEW)
+
+
+def test_a_host_lists_the_vms_that_it_has_or_had_a_part_in() -> None:
+    machines, documents = Machines("hv0"), {"t": stored("overlay", 2 * HOSTS).topology}
+    copy = ObservedDomains((Domain("qemu:///system", "vm2", "u-2", "shut off", False),))
+    moves = (*MOVES, Move("hv1", "t", "vm6", 1, "hv2", "br1"))
+    arrivals = Arrival("hv0", "t", "vm3", True, False), Arrival("hv1", "t", "vm7", True, False)
+    assert {one.node for one in machines.guests(documents, ObservedDomains(), {}, (), (), (), set())} == {
+        "vm0",
+        "vm5",
+    }
+    guests = machines.guests(documents, copy, {}, (), moves, arrivals, {("t", "vm4")})
+    assert [one.node for one in guests if one.at == "hv0"] == ["vm0", "vm1", "vm5"]
+    later = machines.guests(documents, ObservedDomains(), {}, (), (), (), set())
+    for listed in (guests, later):
+        assert [one.node for one in listed] == [f"vm{number}" for number in range(6)]

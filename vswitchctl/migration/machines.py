@@ -1,0 +1,122 @@
+"""Virtual machines of topologies with several hosts, as guests of `state_machine.py`. Pure.
+
+They are listed at each step of a switch-over. So what follows from files alone is kept until those change,
+and VMs that this host has no part in are left out.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Set
+from typing import NamedTuple, TypeVar
+
+from vswitchctl.memo import Latest
+from vswitchctl.migration.state_machine import Guest, GuestState
+from vswitchctl.model.domains import Domain, ObservedDomains
+from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.placement import layout_parts, placement
+from vswitchctl.model.state import OvsPortSpec, PortKey
+from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.topology.current_hosts import bases
+
+Report = TypeVar("Report", Move, Arrival)
+
+_Key = tuple[str, str]
+"""Topology and node."""
+
+
+class _Declared(NamedTuple):
+    """A VM by its file. home, base: its host and bridge. nics: domain and MAC address of each."""
+
+    node: str
+    home: str
+    base: str
+    domain: str
+    nics: tuple[tuple[str, str], ...]
+
+
+class Machines:
+    """The VMs that a host has or had a part in: by their file, by libvirt, or by a report. For one thread."""
+
+    def __init__(self, host: str) -> None:
+        self._host = host
+        self._declared: dict[str, Latest[tuple[_Declared, ...]]] = {}
+        self._vifs = Latest(_vifs)
+        self._listed: Set[_Key] = frozenset()
+
+    def guests(
+        self,
+        documents: Mapping[str, Topology],
+        observed: ObservedDomains,
+        desired: Mapping[PortKey, OvsPortSpec],
+        ports: Collection[PortKey],
+        moves: Collection[Move],
+        arrivals: Collection[Arrival],
+        coming: Set[_Key],
+    ) -> list[Guest]:
+        """documents: as files declare them. desired: the ports of this host; ports: those that are there.
+
+        coming: VMs with an open migration to this host.
+        """
+        self._declared = {
+            name: self._declared.get(name) or Latest(_declared, layout_parts)
+            for name, topology in documents.items()
+            if self._host in topology.hosts
+        }
+        if not self._declared:
+            return []
+        domains = {name: domain for domain in observed.domains for name in (domain.name, domain.uuid)}
+        vifs, moves_of, arrivals_of = self._vifs(desired), _by_guest(moves), _by_guest(arrivals)
+        concerned = {
+            *self._listed,
+            *coming,
+            *((move.topology, move.node) for move in moves if self._host in (move.host, move.to)),
+            *((arrival.topology, arrival.node) for arrival in arrivals if arrival.host == self._host),
+        }
+        found = [
+            Guest(
+                name, node, home, base,
+                state=_state(domains.get(domain), observed.silent),
+                ported=all(vifs.get(nic) in ports for nic in nics),
+                moves=moves_of.get((name, node), ()),
+                arrivals=arrivals_of.get((name, node), ()),
+                domain=domain,
+            )
+            for name, declared in self._declared.items()
+            for node, home, base, domain, nics in declared(documents[name])
+            if home == self._host or domain in domains or (name, node) in concerned
+        ]  # fmt: skip
+        self._listed = {(guest.topology, guest.node) for guest in found}
+        return found
+
+
+def _declared(topology: Topology) -> tuple[_Declared, ...]:
+    hosts, switches = placement(topology), bases(topology)
+    return tuple(
+        _Declared(
+            name, hosts.get(name, ""), switches.get(name, ""), node.domain,
+            tuple((node.domain, mac) for mac in node.nics),
+        )
+        for name, node in topology.nodes.items()
+        if isinstance(node, Vm) and node.interfaces
+    )  # fmt: skip
+
+
+def _vifs(ports: Mapping[PortKey, OvsPortSpec]) -> Mapping[tuple[str, str], PortKey]:
+    return {(spec.vif.domain, spec.vif.attached_mac): key for key, spec in ports.items() if spec.vif}
+
+
+def _by_guest(reports: Iterable[Report]) -> Mapping[_Key, tuple[Report, ...]]:
+    found = defaultdict[_Key, tuple[Report, ...]](tuple)
+    for report in reports:
+        found[report.topology, report.node] += (report,)
+    return found
+
+
+def _state(domain: Domain | None, silent: Collection[str]) -> GuestState:
+    """silent: URIs of libvirt daemons that do not answer."""
+    if silent if domain is None else domain.uri in silent:
+        return GuestState.UNKNOWN
+    if domain is None or not domain.active or domain.starting:
+        return GuestState.ABSENT
+    return {"in": GuestState.COMING, "out": GuestState.LEAVING, "": GuestState.RUNNING}[domain.migration]
