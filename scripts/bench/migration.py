@@ -10,6 +10,7 @@ bare       vswitchctl, but what came of connections is taken away again when the
 
 The peer pings it every millisecond, and sends to it by four connections that the guest has opened and is
 silent on. Three more are translated (NAT). OVN is not compared: nothing here installs it.
+With --others the topology has so many VMs more, on all three hosts, that are not started.
 
 gap_added_ms          from the last packet that the guest got at one host to the first at the other, by when
                       they were sent, less the time that it stood still in between, by QEMU's own clock
@@ -29,10 +30,12 @@ import argparse
 import json
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
+import yaml
 from rich.box import SIMPLE_HEAD
 from rich.console import Console
 from rich.table import Table
@@ -52,13 +55,29 @@ WAYS = {
 HOSTS = ("hv1", "hv2")
 
 
-def measured(rounds: int, screen: Console) -> Mapping[str, Sequence[Move]]:
+def declare_others(lab: GuestLab, count: int) -> None:
+    """Apply the topology with so many VMs more, in a network of their own."""
+    document = yaml.safe_load(lab.file.read_text())
+    document["networks"]["others"] = {"tenant": "red", "subnets": ["10.64.0.0/16"]}
+    for number in range(count):
+        name, mac = f"other{number}", f"52:54:00:bb:{number >> 8:02x}:{number & 255:02x}"
+        nic = {"network": "others", "ip": "auto", "acls": "opens"}
+        document["nodes"][name] = {"kind": "vm", "tenant": "red", "domain": name, "interfaces": {mac: nic}}
+        document["links"].append({"ends": [f"{name}:{mac}", f"br-{number % 3 + 1}"]})
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
+        yaml.safe_dump(document, file)
+        lab.run(PEER, "vswitchctl", "apply", file.name, "--yes")
+
+
+def measured(rounds: int, others: int, screen: Console) -> Mapping[str, Sequence[Move]]:
     """By way."""
     lab = GuestLab(HERE / "migration.yaml")
     found: dict[str, list[Move]] = {name: [] for name in WAYS}
     with screen.status("two hypervisors and a third host start") as status:
         try:
             lab.up("--libvirt")
+            if others:
+                declare_others(lab, others)
             plain.lay(lab)
             for address in ("203.0.113.1", "203.0.113.2"):
                 lab.run(PEER, "ip", "-n", "outside", "address", "add", f"{address}/32", "dev", "lo")
@@ -164,9 +183,10 @@ def switch_phase() -> float:
 def main() -> None:
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     arguments.add_argument("--rounds", type=int, default=5)
+    arguments.add_argument("--others", type=int, default=0)
     arguments.add_argument("--table", action="store_true")
     chosen = arguments.parse_args()
-    found = measured(chosen.rounds, Console(stderr=True))
+    found = measured(chosen.rounds, chosen.others, Console(stderr=True))
     if chosen.table:
         Console().print(table(found))
         return
