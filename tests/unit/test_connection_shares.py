@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.reconcile.fair_share import shares
+from tests.unit.test_revoked import allow, lan
+from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.policy import Rule
+from vswitchctl.reconcile.fair_share import LOOK_SECONDS, FairShare, shares
+from vswitchctl.reconcile.passes import Delta, Doings, Pass
 
 USERSPACE, KERNEL = 3_000_000, 262_144
 """Connections that Open vSwitch's own table takes, and what Linux often allows."""
@@ -83,3 +89,31 @@ def test_what_is_open_when_an_interface_is_added_stays() -> None:
     found = shares(KERNEL, tenants_of(5), used)
     assert [found[zone] for zone in used] == [BUSY] * 4
     assert found[5] == KERNEL // 4 // 5
+
+
+def test_limits_are_read_again_for_other_interfaces_or_a_new_switch_and_not_for_a_changed_rule() -> None:
+    """ovs-vswitchd lists the limit of every zone, and takes no flows meanwhile."""
+    asked: list[str] = []
+
+    def appctl(command: str, *_: str) -> str:
+        asked.append(command)
+        return str(USERSPACE) if command.endswith("maxconns") else ""
+
+    def reads(doings: Doings) -> bool:
+        asked.clear()
+        watcher.passed(Pass(), Pass(changes=1), doings)
+        assert 0 < watcher._look() <= LOOK_SECONDS
+        return "dpctl/ct-get-limits" in asked
+
+    bridges = {"br": SimpleNamespace(datapath_type="netdev", far=False)}
+    last = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
+    loop = SimpleNamespace(host="hv1", current=lambda: (last, None))
+    stored = Stored(lan(), 1, {}, zones={"a:i": 1})
+    watcher = FairShare(lambda: {"lan": stored}, loop, appctl)
+    assert reads(Doings())
+    change = PolicyChange("acls", "a", (Rule.model_validate(allow()),))
+    stored = replace(stored, topology=change.applied(stored.topology))
+    assert not reads(Doings())
+    assert reads(Doings(flows=[("br", Delta({}, {}, {}))]))
+    stored = replace(stored, zones={"a:i": 1, "b:i": 2})
+    assert reads(Doings())

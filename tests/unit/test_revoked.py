@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from vswitchctl.intent.allocation import allocate_zones
 from vswitchctl.model.conntrack import FROM_PORT, Connection
+from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
-from vswitchctl.reconcile.revoked_connections import revoked, tightened
+from vswitchctl.reconcile.revoked_connections import revoked, tightened, zones_by_acls
 
 
 def lan(**acls: list[dict[str, Any]]) -> Topology:
@@ -47,15 +49,28 @@ def stream(zone: int, port: int, source: str = "10.0.0.2", mark: int = 0) -> Con
     return parse_connection(f"udp,orig=({ends[0]}),reply=({ends[1]}),zone={zone},mark={mark}")
 
 
+def concerned(before: Topology | None, now: Topology) -> set[str]:
+    stored = Stored(now, 1, {}, zones=allocate_zones(now, {}, ()))
+    found = tightened(before, now, zones_by_acls(stored, "hv1"))
+    assert all(stored.zones[end] == zone for zone, end in found.items())
+    return set(found.values())
+
+
 def test_a_change_concerns_who_has_the_acl_or_what_it_names() -> None:
     before = lan(a=[allow(ports=[5, 6])], b=[allow(**{"from": {"group": "some"}})])
-    assert set(tightened(before, before)) == set()
-    assert set(tightened(before, lan(a=[allow(ports=[5])], b=[allow(**{"from": {"group": "some"}})]))) == {
-        "a:i"
-    }
+    assert concerned(before, before) == set()
+    assert concerned(before, lan(a=[allow(ports=[5])], b=[allow(**{"from": {"group": "some"}})])) == {"a:i"}
     fewer = before.model_copy(update={"groups": {}})
-    assert set(tightened(before, fewer)) == {"b:i"}
-    assert set(tightened(None, before)) == {"a:i", "b:i", "c:i"}
+    assert concerned(before, fewer) == {"b:i"}
+    assert concerned(None, before) == {"a:i", "b:i", "c:i"}
+
+
+def test_an_endpoint_is_concerned_where_it_is_new_or_gets_other_acls() -> None:
+    now = lan()
+    swapped = now.model_copy(update={"nodes": {**now.nodes, "a": now.nodes["b"]}})
+    assert concerned(swapped, now) == {"a:i"}
+    without = now.model_copy(update={"nodes": {name: now.nodes[name] for name in ("br", "a", "b")}})
+    assert concerned(without, now) == {"c:i"}
 
 
 def test_what_no_rule_would_let_begin_is_ended() -> None:

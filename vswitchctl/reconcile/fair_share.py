@@ -13,7 +13,8 @@ needs more raises the limit of the table, and all parts grow with it.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Set
+import time
+from collections.abc import Callable, Iterator, Mapping, Set
 from typing import NamedTuple
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
@@ -22,6 +23,7 @@ from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.conntrack import ZoneCount
 from vswitchctl.model.intent import Intent, nodes_at
+from vswitchctl.model.placement import layout_parts
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.loop import Loop
@@ -68,6 +70,12 @@ def users_of(intent: Intent, host: str) -> dict[int, User]:
     return found
 
 
+def _users_depend_on(intent: Intent, _host: str) -> Iterator[object]:
+    """What `users_of` reads: the same objects after a change of ACLs."""
+    for stored in intent.values():
+        yield from (*layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home)
+
+
 def shares(
     table: int, tenants: Mapping[int, str], used: Mapping[int, int], routers: Set[int] = frozenset()
 ) -> dict[int, int]:
@@ -97,7 +105,7 @@ def shares(
 
 
 class FairShare(Worker, Watcher):
-    """Updates limits after each pass that changed something, such as one with a new switch. Thread-safe."""
+    """Updates limits now and then, and after a pass with other interfaces or a new switch. Thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: Loop, appctl: Callable[..., str]) -> None:
         super().__init__("limits of connections", self._look, SETTLE_SECONDS)
@@ -107,16 +115,24 @@ class FairShare(Worker, Watcher):
         self._given: dict[str, set[int]] = {}
         self._full: set[Owner] = set()
         self._unable: set[str] = set()
-        self._users = Latest(users_of)
+        self._users = Latest(users_of, _users_depend_on)
+        self._shared: Mapping[int, User] | None = None
+        self._due = 0.0
 
     def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
         """See `Watcher.passed`."""
+        if doings.changes or doings.flows:  # more than the flows of a changed rule
+            self._due = 0.0
         if after.changes:
             self.wake()
 
     def _look(self) -> float:
         """Update all limits. Raises Unreachable to be retried."""
         users = self._users(self._read(), self._loop.host)
+        now = time.monotonic()
+        if users is self._shared and now < self._due:
+            return self._due - now
+        self._shared, self._due = None, now + LOOK_SECONDS
         tenants = {zone: user.tenant for zone, user in users.items()}
         routers = {zone for zone, user in users.items() if user.owner.entity.startswith("routers/")}
         for kind, bridge in bridge_of_each(self._loop.current()[0].desired.ovs.bridges).items():
@@ -132,6 +148,7 @@ class FairShare(Worker, Watcher):
                     )  # fmt: skip
             else:
                 self._tell({users[zone].owner: one.most for zone, one in there.items() if one.full})
+        self._shared = users
         return LOOK_SECONDS
 
     def _share(

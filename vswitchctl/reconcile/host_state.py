@@ -158,7 +158,7 @@ class HostState:
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
         self._compiler = compiler
         self._system_datapath = system_datapath
-        self._facts = Latest(Facts)
+        self._facts, self._vms = Latest(Facts), Latest(vm_facts)
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
         self._same_moved = Steady[frozenset[str]]()
         self._unread = dict[str, Any]()  # facts that `compile` adds
@@ -194,7 +194,7 @@ class HostState:
         if odd != self._odd:
             self._odd = odd
             libvirt.look_again(odd[1])
-        return vm_facts(domains, netlink, ovs)
+        return self._vms(domains, netlink, ovs)
 
     def system_datapath(self, ovs: ObservedOvs) -> bool:
         """Whether bridges declared 'auto' are on the kernel datapath."""

@@ -17,8 +17,10 @@ from vswitchctl.drivers.conntrack.dump import connections_in
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.logs import about
+from vswitchctl.memo import Latest
 from vswitchctl.model.conntrack import ENDED, FROM_PORT, NUMBERS, Connection
 from vswitchctl.model.intent import Intent, Stored, nodes_at
+from vswitchctl.model.placement import layout_parts
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop
@@ -32,8 +34,27 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 
-def tightened(before: Topology | None, now: Topology) -> Iterator[str]:
-    """Endpoints with rules that may allow less than before. before: None where that is not known."""
+ZonesByAcls = Mapping[Acls, Mapping[int, str]]
+"""List of ACLs -> conntrack zone -> the endpoint that has them."""
+
+
+def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
+    """Of the endpoints on a host."""
+    here, found = nodes_at(stored, host), defaultdict[Acls, dict[int, str]](dict)
+    for end, zone in stored.zones.items():
+        interface = stored.topology.interface(end)
+        if interface is not None and interface.acls and split_end(end)[0] in here:
+            found[interface.acls][zone] = end
+    return found
+
+
+def _zones_depend_on(stored: Stored, _host: str) -> tuple[object, ...]:
+    """What `zones_by_acls` reads: the same objects after a change of ACLs."""
+    return *layout_parts(stored.topology), stored.zones, stored.home
+
+
+def tightened(before: Topology | None, now: Topology, zones: ZonesByAcls) -> dict[int, str]:
+    """Zone -> endpoint with rules that may allow less than before. before: None where that is not known."""
     same = before is not None and _peers(before) == _peers(now)
     changed = {
         name
@@ -42,15 +63,14 @@ def tightened(before: Topology | None, now: Topology) -> Iterator[str]:
         or before.acls.get(name) != rules
         or (not same and any(rule.peer.named.keys() - {"cidr"} for rule in rules))
     }
-    if same and not changed:
-        return
-    here = now.endpoints()
-    there = {} if before is None else here if same else before.endpoints()
-    for end, interface in here.items():
-        if interface.acls and (
-            end not in there or there[end].acls != interface.acls or not changed.isdisjoint(interface.acls)
-        ):
-            yield end
+    found = dict[int, str]()
+    for acls, ends in zones.items():
+        if before is None or not changed.isdisjoint(acls):
+            found.update(ends)
+        elif not same:
+            had = ((zone, end, before.interface(end)) for zone, end in ends.items())
+            found.update((zone, end) for zone, end, former in had if former is None or former.acls != acls)
+    return found
 
 
 def _peers(topology: Topology) -> tuple[object, ...]:
@@ -98,6 +118,7 @@ class Revoked(Worker, Watcher):
         self._loop = loop
         self._appctl = appctl
         self._seen: dict[str, Stored] = {}
+        self._zones = defaultdict[str, Latest[ZonesByAcls]](lambda: Latest(zones_by_acls, _zones_depend_on))
 
     def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
         """See `Watcher.passed`."""
@@ -112,15 +133,14 @@ class Revoked(Worker, Watcher):
             former = self._seen.get(name)
             if former is None or former.generation != stored.generation:
                 before = None if former is None else former.topology
-                self._end(stored, tightened(before, stored.topology))
+                zones = self._zones[name](stored, self._loop.host)
+                self._end(stored, tightened(before, stored.topology, zones))
                 self._end_translated(stored, before)
             self._seen[name] = stored
         for name in self._seen.keys() - made.keys():
-            del self._seen[name]
+            del self._seen[name], self._zones[name]
 
-    def _end(self, stored: Stored, ends: Iterable[str]) -> None:
-        here = nodes_at(stored, self._loop.host)
-        zones = {stored.zones[end]: end for end in ends if end in stored.zones and split_end(end)[0] in here}
+    def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
         if not zones:
             return
         for kind, bridge in bridge_of_each(self._loop.current()[0].desired.ovs.bridges).items():
