@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 
 import pytest
 
 from openflow_apps import qos, storm_control
 from tests.unit.test_flow_query import compiled
+from tests.unit.test_migration_cost import FEW, HOSTS, MANY, MOST, calls
+from tests.unit.test_migration_cost import stored as among_vms
 from vswitchctl.drivers.conntrack.dump import FEW_ZONES
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.flows.names import HostNames
@@ -180,6 +183,16 @@ def test_a_declared_mac_is_not_learned_at_its_own_port(compiled: Compiled) -> No
     told = {"br-a": [], "br-b": [learned(names, mac, "red-web", number) for mac in (own, 0x0200000000AB)]}
     views = mac_views(names, MacQuery(kind="learned"), told.__getitem__, dict)
     assert [(view.port, view.mac) for view in views] == [("client:eth0", "02:00:00:00:00:ab")]
+
+
+def test_ten_times_the_declared_macs_take_about_ten_times_the_work() -> None:
+    def work(vms: int) -> int:
+        names = HostNames({"t": among_vms("overlay", vms)}, {}, {}, {}, "hv0")
+        listing = partial(mac_views, names, MacQuery(kind="declared"), lambda _: (), dict)
+        assert len(listing()) == vms // HOSTS
+        return calls(listing)
+
+    assert work(MANY) <= MOST * work(FEW)
 
 
 def test_every_slot_of_a_meter_has_its_word() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cached_property
 
 from vswitchctl.errors import UserError
 from vswitchctl.flows.names import HostNames
@@ -12,11 +13,11 @@ from vswitchctl.model.domains import Addresses, VifKey
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import PortKey
-from vswitchctl.model.topology import LinuxBridge, Vm, split_end
+from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph import Wires, wires
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
 """Those that switches fill with what `macs`, `doctor` and events report: read in one."""
@@ -50,12 +51,15 @@ class Macs:
         }
         if query.bridge is not None and query.bridge not in self._linux:
             names.bridge(query.bridge)
-        self._at = {(bridge, end): number for (bridge, number), end in names.behind.items()}
-        self._devices = {
-            (key.bridge, number): key.name
-            for key, number in names.ofports.items()
-            if isinstance(key, PortKey)
-        }
+
+    @cached_property
+    def _at(self) -> Mapping[tuple[str, str], int]:
+        return {(bridge, end): number for (bridge, number), end in self._names.behind.items()}
+
+    @cached_property
+    def _devices(self) -> Mapping[tuple[str, int], str]:
+        ports = self._names.ofports.items()
+        return {(key.bridge, number): key.name for key, number in ports if isinstance(key, PortKey)}
 
     @property
     def bridges(self) -> tuple[str, ...]:
@@ -75,27 +79,26 @@ class Macs:
             return
         for one in self._stored:
             links, here = wires(one.topology), self._names.here[one.topology.name]
-            for end in one.topology.endpoints():
+            for end, interface in one.topology.endpoints().items():
                 if split_end(end)[0] not in here:
                     continue
-                view = self._endpoint(one, links.attached, end, leases)
+                view = self._endpoint(one, links, end, interface, leases)
                 if self._wanted(view):
                     yield view
             if here:
                 yield from filter(self._wanted, _gateways(one))
 
     def _endpoint(
-        self, stored: Stored, attached: Mapping[str, Mapping[str, str]], end: str, leases: Leases
+        self, stored: Stored, links: Wires, end: str, interface: Interface, leases: Leases
     ) -> MacView:
         topology = stored.topology
-        interface = topology.endpoints()[end]
-        bridge = attached.get(interface.network, {}).get(end, "")
+        bridge = links.attached.get(interface.network, {}).get(end, "")
         number = self._at.get((bridge, end))
         return MacView(
             topology=topology.name, tenant=topology.networks[interface.network].tenant,
             network=interface.network, mac=topology.endpoint_mac(end), kind="declared", bridge=bridge,
             port=end, device=self._devices.get((bridge, number or 0), ""), ofport=number,
-            entity=f"interfaces/{end}", ip=_addresses(stored, end, leases),
+            entity=f"interfaces/{end}", ip=_addresses(stored, end, interface, leases),
             source=stored.sources.get(f"interfaces/{end}"),
         )  # fmt: skip
 
@@ -162,8 +165,7 @@ def _number(text: str) -> int:
         return -1
 
 
-def _addresses(stored: Stored, end: str, leases: Leases) -> tuple[str, ...]:
-    interface = stored.topology.endpoints()[end]
+def _addresses(stored: Stored, end: str, interface: Interface, leases: Leases) -> tuple[str, ...]:
     declared = tuple(text.partition("/")[0] for text in interface.ip)
     node_name, mac = split_end(end)
     node = stored.topology.nodes[node_name]
