@@ -113,13 +113,14 @@ class GuestLab(Lab):
         return self.at_peer("ping", "-c1", f"-W{patience}", self._guests[name].net.partition("/")[0])
 
     def leader(self) -> str:
-        """The host of the database cluster's leader, once every member reports one."""
+        """The host of the database cluster's leader, once every member reports one, and that one agrees."""
         asked = ("ovs-appctl", "-t", "/run/vswitchctl/intent.ctl", "cluster/status", "vswitchctl")
         said: dict[str, str] = {}
 
         def elected() -> bool:
             said.update((host, self.output(host, *asked)) for host in (*HYPERVISORS, "hv3"))
-            return all(re.search(r"^Leader: (?!unknown)", one, re.M) for one in said.values())
+            known = all(re.search(r"^Leader: (?!unknown)", one, re.M) for one in said.values())
+            return known and any("Role: leader" in one for one in said.values())
 
         until(elected, "the databases have a leader")
         return next(host for host, one in said.items() if "Role: leader" in one)
