@@ -6,13 +6,12 @@ the machine changes.
 
 from __future__ import annotations
 
-import cProfile
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from tests.unit.test_validation_cost import MOST, calls
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.migration.machines import Machines
@@ -29,8 +28,6 @@ from vswitchctl.topology.current_hosts import Relocation, relocated
 
 HOSTS = 5
 FEW, MANY = 50, 500
-MOST = 15
-"""Times the work for ten times the VMs. What grows with VMs x links takes 50 to 100."""
 
 MOVES = (Move("hv1", "t", "vm1", 1, "hv0", "br1"),)
 SHAPES = ("overlay", "lan", "dhcp", "nat", "guaranteed")
@@ -79,12 +76,6 @@ def stored(shape: str, vms: int) -> Stored:
     assert not [finding for finding in validate(topology) if finding.severity == "error"]
     tags, zones = allocate_tags(topology, {}), allocate_zones(topology, {}, ())
     return Stored(topology, 1, tags, {}, zones, allocate_meters(topology, {}), dict(tags))
-
-
-def calls(work: Callable[[], object]) -> int:
-    profile = cProfile.Profile()
-    profile.runcall(work)
-    return sum(entry.callcount for entry in profile.getstats())
 
 
 class Destination:

@@ -9,8 +9,9 @@ import pytest
 
 from openflow_apps import qos, storm_control
 from tests.unit.test_flow_query import compiled
-from tests.unit.test_migration_cost import FEW, HOSTS, MANY, MOST, calls
+from tests.unit.test_migration_cost import FEW, HOSTS, MANY
 from tests.unit.test_migration_cost import stored as among_vms
+from tests.unit.test_validation_cost import MOST, calls
 from vswitchctl.drivers.conntrack.dump import FEW_ZONES
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.flows.names import HostNames

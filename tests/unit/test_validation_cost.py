@@ -91,13 +91,19 @@ def topology(shape: str, endpoints: int) -> Topology:
     return Topology.model_validate({**document, "links": links})
 
 
+def calls(function: Callable[[], object]) -> int:
+    profile = cProfile.Profile()
+    profile.runcall(function)
+    return sum(entry.callcount for entry in profile.getstats())
+
+
 def work(shape: str, endpoints: int, check: Callable[..., tuple[Finding, ...]] = validate) -> int:
     """Calls that the check of a valid topology makes."""
     large = topology(shape, endpoints)
-    profile = cProfile.Profile()
-    findings = profile.runcall(check, large)
+    findings = list[Finding]()
+    count = calls(lambda: findings.extend(check(large)))
     assert not [finding for finding in findings if finding.severity == "error"]
-    return sum(entry.callcount for entry in profile.getstats())
+    return count
 
 
 @pytest.mark.parametrize(
@@ -123,9 +129,10 @@ def test_a_changed_rule_looks_at_no_endpoint() -> None:
             for rules in ((), (Rule(direction="in", action="allow"),), (Rule(direction="in", action="deny"),))
         )
         validate_edit(allowing, known)  # finds the interfaces with ACLs, once for these nodes
-        profile = cProfile.Profile()
-        assert profile.runcall(validate_edit, denying, allowing) == ()
-        return sum(entry.callcount for entry in profile.getstats())
+        findings = list[Finding]()
+        count = calls(lambda: findings.extend(validate_edit(denying, allowing)))
+        assert findings == []
+        return count
 
     further = 1000 // 10 - 100 // 10  # networks, each of which may have port groups
     assert edited(1000) <= edited(100) + further

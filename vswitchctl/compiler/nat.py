@@ -25,7 +25,7 @@ from vswitchctl.topology.nat import (
     sharing_routers,
     target,
 )
-from vswitchctl.topology.routing import entry_bridges, is_routed, outer_router, uplinks_of
+from vswitchctl.topology.routing import is_routed, outer_router, uplinks_of
 
 
 class OuterHop(NamedTuple):
@@ -93,10 +93,7 @@ class NatPlan:
         here: Collection[str],
     ) -> None:
         numbers = router_numbers(topology)
-        self._entries = dict[str, frozenset[str]]()
-        if outer := sharing_routers(topology):
-            entries = entry_bridges(topology)
-            self._entries = {network: entries([network]) for network in outer}
+        self._entries = {network: links.entry_bridges([network]) for network in sharing_routers(topology)}
         self._of = {
             network: {
                 name: _at_hosts(

@@ -14,11 +14,11 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.topology.floating import floating_ranges
+from vswitchctl.topology.graph import Wires
 from vswitchctl.topology.routing import (
     AnyAddress,
     AnyNetwork,
     all_routers,
-    entry_bridges,
     is_routed,
     networks_of,
     routed_subnets,
@@ -29,15 +29,15 @@ Entries = frozenset[str]
 """Bridges where packets enter the networks of a router."""
 
 
-def switch_routers(topology: Topology, tags: Mapping[str, int]) -> tuple[tuple[Entries, SwitchRouter], ...]:
+def switch_routers(
+    topology: Topology, tags: Mapping[str, int], links: Wires
+) -> tuple[tuple[Entries, SwitchRouter], ...]:
     """Every router, with the bridges that need it."""
     routers = all_routers(topology)
-    if not routers:
-        return ()
-    floating, entries = floating_ranges(topology), entry_bridges(topology)
+    floating = floating_ranges(topology) if routers else {}
     return tuple(
         (
-            entries(networks_of(routers[name])),
+            links.entry_bridges(networks_of(routers[name])),
             _router(topology, tags, name, number, floating, routers[name]),
         )
         for name, number in router_numbers(topology).items()

@@ -132,11 +132,11 @@ class SwitchPlan:
         }
         self.learn_limits = network_limits(topology, self.ends)
         self.shared_ranges = shared_ranges((end, one.interface) for end, one in self.ends.items())
-        self.routers = switch_routers(topology, tags)
+        self.links = links = wires(topology, site.failed)
+        self.routers = switch_routers(topology, tags, links)
         self.gateways = {net.tag: net.mac for _, router in self.routers for net in router.networks}
         self.memberships: dict[tuple[str, str], list[Membership]] = defaultdict(list)
         self._members: dict[tuple[str, int], Membership] = {}
-        self.links = links = wires(topology, site.failed)
         further = defaultdict[str, set[str]](set)
         for end, bridge in site.between:
             if end in self.ends:

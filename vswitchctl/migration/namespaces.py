@@ -6,6 +6,7 @@ No libvirt reports where one runs: it is on the host that it was handed over to,
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Set
+from functools import cache
 
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.intent import Intent
@@ -30,12 +31,13 @@ def namespaces(
     coming: topology and node of those on their way here. One that is back home has no `Move` any more.
     documents: as files declare them. intent: with migrations. made: links that have ports here.
     """
+    bases_of = cache(lambda name: bases(documents[name]))
     for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):
         topology = documents.get(name)
         if topology is None or not isinstance(topology.nodes.get(node), Namespace):
             continue
         own = tuple(move for move in moves if (move.topology, move.node) == (name, node))
-        home, base = placement(topology).get(node, ""), bases(topology).get(node, "")
+        home, base = placement(topology).get(node, ""), bases_of(name).get(node, "")
         state, arrivals = GuestState.ABSENT, tuple[Arrival, ...]()
         if whereabouts(own, home, base) == host:
             to = sent.get((name, node), host)

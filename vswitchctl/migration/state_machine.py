@@ -56,7 +56,7 @@ class Guest:
     @property
     def at(self) -> str:
         """The host that has it."""
-        return whereabouts(self.moves, self.home, self.base) if self.moves else self.home
+        return whereabouts(self.moves, self.home, self.base)
 
 
 class DesiredReports(NamedTuple):

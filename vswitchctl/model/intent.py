@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from vswitchctl.model.nat import rule_path
-from vswitchctl.model.placement import daemons, is_here, is_switch, placement, remote_switches
+from vswitchctl.model.placement import daemons, is_here, is_switch, layout_parts, placement, remote_switches
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Group, Topology, link_name, split_end
@@ -80,6 +80,11 @@ def nodes_at(stored: Stored, host: str) -> frozenset[str]:
     """The nodes that are on a host."""
     places = placement(stored.topology).items()
     return frozenset(name for name, place in places if is_here(place, host, stored.home))
+
+
+def zone_parts(stored: Stored) -> tuple[object, ...]:
+    """What decides on a host's conntrack zones and their users: the same objects after a change of policy."""
+    return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
 
 
 def entities_at(stored: Stored, host: str) -> frozenset[str]:

@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Mapping, Set
+from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
@@ -22,8 +23,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.conntrack import ZoneCount
-from vswitchctl.model.intent import Intent, nodes_at
-from vswitchctl.model.placement import layout_parts
+from vswitchctl.model.intent import Intent, nodes_at, zone_parts
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.loop import Loop
@@ -70,12 +70,6 @@ def users_of(intent: Intent, host: str) -> dict[int, User]:
     return found
 
 
-def _users_depend_on(intent: Intent, _host: str) -> Iterator[object]:
-    """What `users_of` reads: the same objects after a change of ACLs."""
-    for stored in intent.values():
-        yield from (*layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home)
-
-
 def shares(
     table: int, tenants: Mapping[int, str], used: Mapping[int, int], routers: Set[int] = frozenset()
 ) -> dict[int, int]:
@@ -115,7 +109,7 @@ class FairShare(Worker, Watcher):
         self._given: dict[str, set[int]] = {}
         self._full: set[Owner] = set()
         self._unable: set[str] = set()
-        self._users = Latest(users_of, _users_depend_on)
+        self._users = Latest(users_of, lambda intent, _: chain(*map(zone_parts, intent.values())))
         self._shared: Mapping[int, User] | None = None
         self._due = 0.0
 

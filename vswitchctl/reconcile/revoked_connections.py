@@ -19,8 +19,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.conntrack import ENDED, FROM_PORT, NUMBERS, Connection
-from vswitchctl.model.intent import Intent, Stored, nodes_at
-from vswitchctl.model.placement import layout_parts
+from vswitchctl.model.intent import Intent, Stored, nodes_at, zone_parts
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop
@@ -46,11 +45,6 @@ def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
         if interface is not None and interface.acls and split_end(end)[0] in here:
             found[interface.acls][zone] = end
     return found
-
-
-def _zones_depend_on(stored: Stored, _host: str) -> tuple[object, ...]:
-    """What `zones_by_acls` reads: the same objects after a change of ACLs."""
-    return *layout_parts(stored.topology), stored.zones, stored.home
 
 
 def tightened(before: Topology | None, now: Topology, zones: ZonesByAcls) -> dict[int, str]:
@@ -118,7 +112,9 @@ class Revoked(Worker, Watcher):
         self._loop = loop
         self._appctl = appctl
         self._seen: dict[str, Stored] = {}
-        self._zones = defaultdict[str, Latest[ZonesByAcls]](lambda: Latest(zones_by_acls, _zones_depend_on))
+        self._zones = defaultdict[str, Latest[ZonesByAcls]](
+            lambda: Latest(zones_by_acls, lambda stored, _: zone_parts(stored))
+        )
 
     def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
         """See `Watcher.passed`."""

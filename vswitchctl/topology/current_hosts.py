@@ -76,7 +76,7 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _Moved:
         if may_move(topology.nodes.get(move.node)):
             found[move.node].append(move)
     places = placement(topology)
-    stand_in = StandIns(topology, places)
+    stand_in = StandIns(topology)
     links, declared, former = list(topology.links), dict[str, str](), set[tuple[str, str]]()
     nodes = dict(topology.nodes)
     for number, link in enumerate(links):
@@ -122,10 +122,10 @@ def bases(topology: Topology) -> Mapping[str, str]:
 class StandIns:
     """The bridges that replace one another for a migrated node. The topology is read once."""
 
-    def __init__(self, topology: Topology, places: Mapping[str, str]) -> None:
+    def __init__(self, topology: Topology) -> None:
         self._bridges = defaultdict[str | None, list[str]](list)
         self._meshes = defaultdict[str, set[str]](set)
-        meshes = dict[str, str]()
+        places, meshes = placement(topology), dict[str, str]()
         for name, node in topology.nodes.items():
             if type(node) is Bridge:  # `isinstance` is slow for others
                 self._bridges[places.get(name)].append(name)
@@ -151,7 +151,7 @@ class StandIns:
 
 def destinations(topology: Topology, node: str) -> frozenset[str]:
     """Hosts that a node can migrate to: with a bridge for each of its links; its current one included."""
-    stand_in = StandIns(topology, placement(topology))
+    stand_in = StandIns(topology)
     switches = [other for _, other, _ in links_of(topology, node)]
     return frozenset(host for host in topology.hosts if all(stand_in(one, host) for one in switches))
 
@@ -163,7 +163,7 @@ def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, f
     """
     if host not in topology.hosts:
         return here, frozenset()
-    stand_in = StandIns(topology, placement(topology))
+    stand_in = StandIns(topology)
     links, nodes, coming = [], {}, set[str]()
     for link in topology.links:
         for end, other in link.ways:

@@ -125,6 +125,7 @@ class Wires:
     floating: networks with floating addresses.
     lans: network -> uplink -> the physical LAN that it leads to.
     failed: tunnels, and (switch, uplink) in order, that carry nothing.
+    network_entries: network -> the Open vSwitch bridges of its endpoints, uplinks and Linux bridges.
     """
 
     attached: Mapping[str, Mapping[str, str]]
@@ -136,6 +137,11 @@ class Wires:
     lans: Lans = field(default_factory=dict)
 
     failed: Failed = frozenset()
+    network_entries: Mapping[str, Collection[str]] = field(default_factory=dict)
+
+    def entry_bridges(self, networks: Iterable[str]) -> frozenset[str]:
+        """The Open vSwitch bridges where frames of these networks enter."""
+        return frozenset(bridge for network in networks for bridge in self.network_entries.get(network, ()))
 
     def members(self, network: str) -> dict[Hop, str]:
         """(switch, LAN) -> the uplink that joins the two in a network; of several the first that works."""
@@ -183,7 +189,9 @@ def wires(topology: Topology, failed: Failed = frozenset()) -> Wires:
     joined = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
     floating = frozenset(floating_ranges(topology))
     lans = lans_of(topology, attached)
-    return Wires(attached, tuple(switches), joined, routers_of(topology), routed, floating, lans, failed)
+    return Wires(
+        attached, tuple(switches), joined, routers_of(topology), routed, floating, lans, failed, entries
+    )
 
 
 def _networks(topology: Topology, end: str) -> Collection[str]:

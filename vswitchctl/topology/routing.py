@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from ipaddress import (
     IPv4Address,
@@ -18,8 +18,6 @@ from ipaddress import (
 )
 
 from vswitchctl.model.topology import (
-    Bridge,
-    LinuxBridge,
     Namespace,
     Network,
     Router,
@@ -106,28 +104,6 @@ class RoutedSubnets:
 def is_routed(network: Network, address: str) -> bool:
     """Whether the address (with or without its prefix length) is in a subnet with a gateway."""
     return any(ip_interface(address).ip in subnet for subnet in routed_subnets(network))
-
-
-def entry_bridges(topology: Topology) -> Callable[[Iterable[str]], frozenset[str]]:
-    """For networks: the Open vSwitch bridges where their frames enter. The links are read once."""
-    bridges = {name for name, node in topology.nodes.items() if type(node) is Bridge}
-    found = defaultdict[str | None, set[str]](set)
-    for link in topology.links:
-        for end, other in link.ways:
-            for network in _networks_at(topology, end) if other in bridges else ():
-                found[network].add(other)
-    return lambda networks: frozenset(bridge for network in networks for bridge in found[network])
-
-
-def _networks_at(topology: Topology, end: str) -> Iterable[str | None]:
-    """The networks of an endpoint, an uplink or a Linux bridge."""
-    interface = topology.interface(end)
-    if interface is not None:
-        return (interface.network,)
-    node = topology.nodes.get(end)
-    if isinstance(node, Uplink):
-        return node.network, *node.trunk
-    return (node.network,) if isinstance(node, LinuxBridge) else ()
 
 
 def uplinks_of(topology: Topology, network: str) -> list[str]:
