@@ -89,7 +89,7 @@ class GuestLab(Lab):
         return bool(self.run(host, "ovs-vsctl", "--bare", "--columns=name", "find", "interface", nic))
 
     def moves(self, name: str) -> set[str]:
-        """The hand-overs of a guest in the database. Those of others come and go at their own times."""
+        """A guest's rows of table Move. Rows of other guests are left out: they expire independently."""
         rows = self.run("hv1", "ovsdb-client", "dump", "-f", "csv", f"unix:{INTENT}", "vswitchctl", "Move")
         return {row for row in rows.splitlines() if name in row.split(",")}
 
@@ -113,7 +113,7 @@ class GuestLab(Lab):
         return self.at_peer("ping", "-c1", f"-W{patience}", self._guests[name].net.partition("/")[0])
 
     def leader(self) -> str:
-        """The host of the database cluster's leader, once every member reports one, and that one agrees."""
+        """The host of the database cluster's leader, once all members name one and one has that role."""
         asked = ("ovs-appctl", "-t", "/run/vswitchctl/intent.ctl", "cluster/status", "vswitchctl")
         said: dict[str, str] = {}
 

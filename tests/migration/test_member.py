@@ -69,8 +69,8 @@ def connected(hosts: GuestLab, name: str, address: str) -> Iterator[None]:
         echo(talk, "before\n")
         yield
         until(lambda: answers(hosts, address), "it answers from hv2")
-        # Before the client speaks, whose packets would begin a new entry.
-        until(lambda: "dport=7)" in hosts.connections("hv2", name, address), "hv2 knows the connection")
+        # Before the client sends: its packets would create a new conntrack entry.
+        until(lambda: "dport=7)" in hosts.connections("hv2", name, address), "hv2 has its entry")
         echo(talk, "after\n")
 
 
@@ -97,7 +97,7 @@ def test_it_keeps_its_address_its_name_and_its_connections(hosts: GuestLab) -> N
 
 
 def test_it_keeps_them_where_it_migrates_faster_than_the_new_daemon_reports_it(hosts: GuestLab) -> None:
-    """Its former host has no domain any more, and no other host has said that it has one."""
+    """The domain is undefined on the source host before the destination host reports its arrival."""
     with joined(hosts, "swift", "52:54:00:aa:00:08") as address, connected(hosts, "swift", address):
         hosts.run("hv2", "pkill", "-STOP", "-f", DAEMON)
         try:

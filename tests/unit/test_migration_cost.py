@@ -1,6 +1,6 @@
 """What a live migration costs a host among many VMs: ten times as many, about ten times the work at most.
 
-A switch-over is compiled while the VM stands still. Work is counted in calls of functions, which no load of
+A switch-over is compiled during the VM's downtime. Work is counted in calls of functions, which no load of
 the machine changes.
 """
 

@@ -285,7 +285,7 @@ def test_the_journal_tells_how_each_goes_on(operations: Operations, passes: Pass
     ]
 
 
-def test_it_ends_after_the_events_of_its_pass_whoever_asks_meanwhile(passes: Passes) -> None:
+def test_it_ends_after_the_events_of_its_pass_also_for_a_concurrent_caller(passes: Passes) -> None:
     """The loop publishes a pass, then its watchers record the events, then `Operations` is called."""
     journal = Journal()
     operations = Operations(passes, journal)  # type: ignore[arg-type]

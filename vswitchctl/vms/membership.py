@@ -154,7 +154,7 @@ class Membership(Watcher):
         }
         own = {key[1:]: one for key, one in reported.items() if key[0] == self.host}
         foreign_reports = {key[1:] for key in reported if key[0] != self.host}
-        there = _elsewhere(self.host, intent, arrivals) | self._migrated(own)
+        there = _elsewhere(self.host, intent, arrivals) | self._live_migrated_nics(own)
         named = joining_nics(self._wanted(), domains, [stored.declared for stored in intent.values()])
         here = {(nic.domain, nic.mac): nic for nic in named}
         found = {domain.uuid: domain for domain in domains.domains}
@@ -188,8 +188,8 @@ class Membership(Watcher):
         self._reported, self._coming = (domains, intent), arrivals
         return SETTLED if self._left else None
 
-    def _migrated(self, nics: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
-        """Those that libvirt has sent to another host, whose daemon may be slow to report them."""
+    def _live_migrated_nics(self, nics: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
+        """NICs of domains that left by live migration. The destination host's report may come later."""
         driver = self.loop.domains
         return {key for key in nics if driver is not None and driver.has_left(key[0])}
 

@@ -36,7 +36,7 @@ _LEAVES: Final = (libvirt.VIR_DOMAIN_EVENT_SUSPENDED, libvirt.VIR_DOMAIN_EVENT_S
 """Event and detail of a domain that is paused on the source host of its migration."""
 
 _RUNS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
-"""Events of a domain that is back, or whose migration has failed."""
+"""Lifecycle events of a domain that runs on this host again: after a start, or a failed live migration."""
 
 _DOMAIN_EVENTS: Final = (
     libvirt.VIR_DOMAIN_EVENT_ID_DEVICE_ADDED,
