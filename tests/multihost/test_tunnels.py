@@ -104,6 +104,48 @@ def test_tcp_and_udp_pass(mtu: int, arguments: tuple[str, ...], count: str) -> N
     assert said.get("lost_packets", 0) == 0
 
 
+@pytest.mark.alone
+def test_no_incoming_packet_is_lost_while_devices_come_and_go(mtu: int) -> None:
+    """As the TAPs of other VMs do. ovs-vswitchd copies the kernel's routes again for each."""
+    inside("web2", "ping", "-c1", "-W30", "10.1.0.1")
+    before, count = echo_requests("web1"), 2000
+    pair = "ip link add passing0 up type veth peer name passing1; ip link delete passing0"
+    command = ["ip", "netns", "exec", "web2", "ping", "-q", "-i0.002", f"-c{count}", "-W1", "10.1.0.1"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as ping:
+        while ping.poll() is None:
+            inside("hv1", "sh", "-ec", pair)
+    until(lambda: echo_requests("web1") - before == count, "all have arrived")
+
+
+def echo_requests(namespace: str) -> int:
+    """How many it has received."""
+    return int(json.loads(inside(namespace, "nstat", "-jsaz", "IcmpInEchos"))["kernel"]["IcmpInEchos"])
+
+
+def test_the_underlay_bridge_has_no_route_in_the_kernel(hosts: dict[str, Host], mtu: int) -> None:
+    """Not even a local one, which earlier releases left there."""
+    assert [copied_routes(host) for host in hosts.values()] == [[]] * len(hosts)
+    host = hosts["hv1"]
+    (bridge,) = (name for name in host.vsctl("list-br").split() if name.startswith("underlay"))
+    address = inside("hv1", "ip", "-brief", "address", "show", "dev", bridge).split()[2]
+    host.kill_daemon()
+    inside("hv1", "ip", "address", "flush", "dev", bridge)
+    flags = ("noprefixroute", "nodad") if ":" in address else ("noprefixroute",)
+    inside("hv1", "ip", "address", "add", address, "dev", bridge, *flags)
+    until(lambda: bridge in inside("hv1", "ip", "route", "show", "table", "all"), "it has a local route")
+    host.cli("up")
+    until(lambda: host.in_sync("net") and not copied_routes(host), "ovs-vswitchd has no copy of it")
+    inside("hv2", "ping", "-c1", "-W30", address.partition("/")[0])
+    inside("web2", "ping", "-c1", "-W30", "10.1.0.1")
+
+
+def copied_routes(host: Host) -> list[str]:
+    """Routes out of its underlay bridge that ovs-vswitchd has from the kernel."""
+    routes = inside(host.name, "ovs-appctl", "-t", str(host.vswitchd()), "ovs/route/show").splitlines()
+    assert any(route.startswith("User: ") and " dev underlay" in route for route in routes)
+    return [route for route in routes if route.startswith("Cached: ") and " dev underlay" in route]
+
+
 def test_a_broadcast_arrives_once_everywhere(mtu: int) -> None:
     ears = {name: frames.packet_socket(name, "eth0") for name in ("web1", "web2", "web3")}
     mouth = ears.pop("web1")

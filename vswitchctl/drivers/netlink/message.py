@@ -39,6 +39,7 @@ IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE = 8, 1
 IFLA_INET_CONF, IPV4_DEVCONF_PROMOTE_SECONDARIES = 1, 20
 RTEXT_FILTER_SKIP_STATS = 8
 RT_TABLE_MAIN, RT_SCOPE_UNIVERSE, RT_SCOPE_LINK, RTN_UNICAST = 254, 0, 253, 1
+RT_TABLE_LOCAL, RT_SCOPE_HOST, RTN_LOCAL = 255, 254, 2
 TC_H_INGRESS, RTM_F_FIB_MATCH, RTM_F_CLONED = 0xFFFFFFF1, 0x2000, 0x200
 """linux/if_link.h, linux/rtnetlink.h, linux/ip.h, linux/pkt_sched.h."""
 
@@ -249,6 +250,15 @@ def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False)
         body += attribute(RTA["RTA_DST"], target.network_address.packed)
     if add:
         return _message(rtnl.RTM_NEWROUTE, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL), body)
+    return _message(rtnl.RTM_DELROUTE, 0, body)
+
+
+def delete_local_route(index: int, text: str) -> bytes:
+    """Delete the local route that the kernel has added with an address of a device. The address stays."""
+    own = ip_interface(text).ip
+    family = socket.AF_INET if own.version == 4 else socket.AF_INET6
+    head = ROUTE.pack(family, own.max_prefixlen, 0, 0, RT_TABLE_LOCAL, 0, RT_SCOPE_HOST, RTN_LOCAL, 0)
+    body = head + attribute(RTA["RTA_DST"], own.packed) + _u32(RTA["RTA_OIF"], index)
     return _message(rtnl.RTM_DELROUTE, 0, body)
 
 

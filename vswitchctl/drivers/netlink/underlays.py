@@ -3,23 +3,31 @@
 The underlay device is the host's own. It gets the address, with our mark, if it lacks it; an existing one is
 kept. The bridge is for Open vSwitch's userspace datapath alone, which reads the addresses of its bridges from
 the kernel. So its device stays down, as ovs-vswitchd made it, gets no route, and is deleted with its bridge.
+Even its local routes are deleted: see `drivers/processes/tunnel_routes.py`.
 """
 
 from __future__ import annotations
 
 import errno
+import time
 from collections.abc import Sequence
 
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.addresses import set_addresses
-from vswitchctl.drivers.netlink.requests import Batch, Work
+from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.model.plan import Change
 from vswitchctl.model.state import ROOT, RouteSpec, UnderlaySpec
+from vswitchctl.time_scale import scaled
+
+LOCAL_ROUTE_SECONDS = scaled(1.0)
+"""Timeout for the local route of a new address. For IPv6 the kernel adds it after it has answered, in a work
+queue, even without duplicate address detection (addrconf_dad_work, net/ipv6/addrconf.c)."""
 
 
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     """Set addresses and routes of each underlay device as desired, whatever it has."""
     batch, inside = Batch(), work.host.contents[ROOT]
+    on_bridges: list[tuple[Change, int, str, bool]] = []
     for change in changes:
         spec: UnderlaySpec = change.desired
         names = [spec.device, *([str(change.key)] if spec.has_bridge else [])]
@@ -34,10 +42,25 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
         for index in own:
             present = inside.everyones.get(index, frozenset())
             set_addresses(change, index, spec.addresses, present, batch, routed=False)
+            on_bridges += [(change, index, address, address not in present) for address in spec.addresses]
         former_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.kernel_routes
         _set_routes(change, former_routes, spec.kernel_routes, batch)
     work.send(ROOT, batch)
+    for change, index, address, is_new in on_bridges:
+        if any(work.good([change])):
+            _delete_local_route(work, change, index, address, LOCAL_ROUTE_SECONDS if is_new else 0)
     work.done(len(changes))
+
+
+def _delete_local_route(work: Work, change: Change, index: int, address: str, patience: float) -> None:
+    """Delete the local route of an address. patience: seconds to wait for a route that is not there yet."""
+    request, deadline = message.delete_local_route(index, address), time.monotonic() + patience
+    while (error := work.host.channels[ROOT].run([request])[0]) is not None:
+        if error.errno != errno.ESRCH:
+            work.fail(change, refused(change, error, f"to delete the local route to {address}"))
+        if error.errno != errno.ESRCH or time.monotonic() >= deadline:
+            return
+        time.sleep(0.001)
 
 
 def clear_underlays(work: Work, changes: Sequence[Change]) -> None:

@@ -2,6 +2,13 @@
 
 ovs-vswitchd keeps them only in memory, so a restart loses them. It also copies the kernel's routes, but those
 lead out of the underlay device, for the kernel's own traffic, and not out of a bridge.
+
+Whenever any device of the host changes, ovs-vswitchd deletes its copies and makes them again
+(route_table_reset, lib/route-table.c). A device stops being a tunnel endpoint with any deleted route, and is
+one again with the next added route (rt_entry_delete__, ovs_router_insert__, lib/ovs-router.c). A datapath
+flow that is revalidated in between drops incoming tunnel packets until the next revalidation. So a bridge
+must have no route in the kernel, not even the local route of its address, and the last command for it must
+add a route.
 """
 
 from __future__ import annotations
@@ -21,6 +28,9 @@ TRIES = 3
 _ROUTE = re.compile(r"User: (\S+) (?:MARK \d+ )?dev (\S+)(?: GW (\S+))? SRC ")
 """A line of ovs/route/show for a route that was added by a command: lib/ovs-router.c."""
 
+_LOCAL_ROUTE = re.compile(r"Cached: (?!fe80:)(\S+) dev (\S+)() SRC \S+ local")
+"""The same for the copy of a local route, except that of a link-local address."""
+
 
 class TunnelRoutes:
     """Routes by the bridge that they lead out of. Thread-safe."""
@@ -29,13 +39,17 @@ class TunnelRoutes:
         self._appctl = appctl
 
     def read(self) -> Mapping[str, frozenset[RouteSpec]]:
-        """Bridge -> its routes; none if ovs-vswitchd does not answer, since then it has no tunnels either."""
+        """Device -> its routes; none if ovs-vswitchd does not answer, since then it has no tunnels either.
+
+        Local routes are among them, so that a bridge with one differs from the desired state.
+        """
         try:
             lines = self._appctl("ovs/route/show").splitlines()
         except Unreachable:
             return {}
         by_device = defaultdict[str, set[RouteSpec]](set)
-        for to, bridge, via in (match.groups("") for match in map(_ROUTE.match, lines) if match):
+        matches = (_ROUTE.match(line) or _LOCAL_ROUTE.match(line) for line in lines)
+        for to, bridge, via in (match.groups("") for match in matches if match):
             by_device[bridge].add(RouteSpec(to, via))
         return {bridge: frozenset(routes) for bridge, routes in by_device.items()}
 
@@ -50,11 +64,19 @@ class TunnelRoutes:
             for spec in (change.desired, change.observed)
         )
         stale = {route.to for route in observed_routes} - {route.to for route in wanted}
-        commands = [("ovs/route/del", to) for to in sorted(stale)]
-        commands += [
+        deleting = [("ovs/route/del", to) for to in sorted(stale)]
+        adding = [
             ("ovs/route/add", route.to, str(change.key), *([route.via] if route.via else []))
-            for route in sorted(wanted - observed_routes, key=str)
+            for route in sorted(wanted - observed_routes, key=str) or sorted(wanted, key=str)[:1]
         ]
+        if not adding:
+            return self._run(deleting)
+        # After an answer, the main loop reads the kernel's changes before it accepts another connection
+        # (vswitchd/ovs-vswitchd.c). So the copy of a deleted local route is gone before a route is added.
+        return self._run(deleting or [("version",)]) or self._run(adding)
+
+    def _run(self, commands: Sequence[Sequence[str]]) -> str:
+        """Run commands on one connection, and again those that fail; the reason of a failure, or ''."""
         reason = ""
         for _ in range(TRIES):
             try:
