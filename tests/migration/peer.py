@@ -3,6 +3,8 @@
 peer.py GUEST...    addresses that nobody may open a connection to
 
 Whoever opens a connection to PORT, by TCP or UDP, hears a numbered line every 10 ms as long as it goes on.
+UDP has no end, so a new connection replaces the last one from that address. Lines for closed sockets would
+fill the TAP's queue while a guest is paused.
 To each line on the standard input it answers with one of JSON:
 
 sent: lines that every connection has been sent at least
@@ -48,20 +50,21 @@ class Streams(threading.Thread):
         self._udp.bind(("::", PORT))
 
     def run(self) -> None:
-        connections, askers = list[socket.socket](), set[object]()
+        connections, askers = list[socket.socket](), dict[str, tuple[str, int]]()
         while True:
             for ready in select.select([self._tcp, self._udp], [], [], 0)[0]:
                 if ready is self._tcp:
                     connections.append(self._tcp.accept()[0])
                 else:
-                    askers.add(self._udp.recvfrom(2048)[1])
+                    asker = self._udp.recvfrom(2048)[1]
+                    askers[asker[0]] = asker
             line = f"{self.sent}\n".encode()
             for connection in list(connections):
                 try:
                     connection.sendall(line)
                 except OSError:  # it is over; who had it open notices
                     connections.remove(connection)
-            for asker in askers:
+            for asker in askers.values():
                 with suppress(OSError):  # an ICMP error of an earlier one
                     self._udp.sendto(line, asker)
             self.sent += 1
