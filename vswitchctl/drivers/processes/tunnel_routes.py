@@ -64,7 +64,7 @@ class TunnelRoutes:
             for spec in (change.desired, change.observed)
         )
         stale = {route.to for route in observed_routes} - {route.to for route in wanted}
-        deleting = [("ovs/route/del", to) for to in sorted(stale)]
+        deleting: list[Sequence[str]] = [("ovs/route/del", to) for to in sorted(stale)]
         adding = [
             ("ovs/route/add", route.to, str(change.key), *([route.via] if route.via else []))
             for route in sorted(wanted - observed_routes, key=str) or sorted(wanted, key=str)[:1]
