@@ -58,16 +58,19 @@ class GuestLab(Lab):
         return Console(self.machine(host).path(f"/run/{name}.console"))
 
     def migrate(self, name: str, source: str, target: str, *options: str) -> None:
-        """As a person would, with virsh.
+        """As a person would, with virsh."""
+        self.run(source, *self.migrate_command(name, source, target, *options))
+
+    def migrate_command(self, name: str, source: str, target: str, *options: str) -> tuple[str, ...]:
+        """Prepare a migration; returns the command for the source host.
 
         Before 9.0, QEMU misses some of what an emulated CPU writes while its memory is copied ("Fix migration
         dirty bitmap coherency with TCG memory access"). So it may stop the guest for as long as that takes.
         """
         self.virsh(source, "migrate-setmaxdowntime", name, "5000")
         address = self.management(target)
-        self.virsh(
-            source, "migrate", "--live", *options, name, f"qemu+tcp://{address}/system", f"tcp://{address}"
-        )
+        uris = f"qemu+tcp://{address}/system", f"tcp://{address}"
+        return "virsh", "-q", "migrate", "--live", *options, name, *uris
 
     def where(self, name: str) -> str:
         """The host that a guest runs on."""

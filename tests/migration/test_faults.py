@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 from collections.abc import Callable
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 
 from tests.migration.guests import OTHER, GuestLab
 from tests.migration.lifecycle import COMES, IS_GONE, RUNS, STANDS_STILL, when
-from tests.system.conftest import until
+from tests.system.conftest import PATIENCE, until
 from vswitchctl.lab.machine import Machine
 
 pytestmark = pytest.mark.usefixtures("at_home")
@@ -71,14 +72,26 @@ def kill_qemu(machine: Machine) -> None:
 def test_what_should_take_it_over_dies_at_the_switch(
     hosts: GuestLab, kill: Callable[[Machine], None]
 ) -> None:
-    """It goes on where it was, and may try again."""
+    """It goes on where it was, and may try again.
+
+    It is virsh that has the destination resume the guest, so virsh is stopped until after the kill. If
+    libvirtd dies between that and its answer, libvirt resumes the guest on both hosts.
+    """
     source = hosts.where("db")
     target = OTHER[source]
-    with (
-        when(hosts.machine(source), "db", STANDS_STILL, lambda: kill(hosts.machine(target))),
-        pytest.raises(AssertionError, match="virsh"),
-    ):
-        hosts.migrate("db", source, target)
+    command = shlex.join(hosts.migrate_command("db", source, target, "--bandwidth", "1"))
+    with hosts.process(source, "sh", "-c", f"{command}; exit") as virsh:
+        until(
+            lambda: "Data processed" in hosts.output(source, "virsh", "domjobinfo", "db"), "memory is copied"
+        )
+        hosts.run(source, "pkill", "-STOP", "-f", "^virsh -q migrate ")
+        try:
+            with when(hosts.machine(source), "db", STANDS_STILL, lambda: kill(hosts.machine(target))):
+                hosts.virsh(source, "migrate-setspeed", "db", "100000")
+        finally:
+            hosts.run(source, "pkill", "-CONT", "-f", "^virsh -q migrate ")
+        said, _ = virsh.communicate(timeout=PATIENCE)
+    assert virsh.returncode == 1, said
     hosts.ok("heal")
     settled(hosts, source)
     hosts.migrate("db", source, target)
