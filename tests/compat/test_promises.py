@@ -21,6 +21,7 @@ from typing import Any
 import pytest
 import typer.main
 
+from tests.system.conftest import PATIENCE
 from vswitchctl.api.app import create_app
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app
@@ -178,7 +179,9 @@ def opened(release: Path) -> Iterator[IntentDatabase]:
         settings.make_directories()
         shutil.copyfile(release / "state" / "intent.db", settings.state_dir / "intent.db")
         embedded.up_intent()
-        with contextlib.closing(IntentDatabase(settings.private_intent_remote, host="vm")) as database:
+        with contextlib.closing(
+            IntentDatabase(settings.private_intent_remote, host="vm", timeout=PATIENCE)
+        ) as database:
             yield database
     finally:
         embedded.down()

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from instances import HostNamespace, Ovs, database, run, wait_exit
 
+from tests.system.conftest import PATIENCE
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pid, system_ovs_running
 from vswitchctl.drivers.processes.restart_log import RestartLog
@@ -183,7 +184,7 @@ def test_the_intent_database_is_started_again_while_somebody_keeps_it(
     log = RestartLog(settings.run_dir)
     with contextlib.closing(Supervisor(embedded.intent_servers(), log)) as supervisor:
         supervisor.start()
-        database = IntentDatabase(settings.intent_remote, host="h")
+        database = IntentDatabase(settings.intent_remote, host="h", timeout=PATIENCE)
         with contextlib.closing(database):
             for _ in range(2):
                 assert database.read() == {}
@@ -436,7 +437,7 @@ def test_rules_of_a_database_without_lines_are_upgraded(
 
     embedded.up_intent()
 
-    database = IntentDatabase(settings.intent_remote, host="h")
+    database = IntentDatabase(settings.intent_remote, host="h", timeout=PATIENCE)
     try:
         stored = database.read()["kept"]
         assert stored.source("acls/web", 1) == "kept.yaml:7"

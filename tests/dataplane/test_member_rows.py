@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.system.conftest import PATIENCE
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.intent import PolicyChange
@@ -45,7 +46,9 @@ def nic(number: int) -> JoiningNic:
 @pytest.fixture
 def hosts(intent_db_socket: Path) -> Iterator[tuple[IntentDatabase, IntentDatabase]]:
     with contextlib.ExitStack() as stack:
-        opened = [IntentDatabase(f"unix:{intent_db_socket}", host=name) for name in ("hv1", "hv2")]
+        opened = [
+            IntentDatabase(f"unix:{intent_db_socket}", host=name, timeout=PATIENCE) for name in ("hv1", "hv2")
+        ]
         for database in opened:
             stack.callback(database.close)
         yield opened[0], opened[1]

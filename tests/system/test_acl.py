@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from tests import documents
-from tests.system.conftest import Stack, reused, run, until
+from tests.system.conftest import PATIENCE, Stack, reused, run, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.load import load
@@ -380,7 +380,9 @@ def test_what_a_rule_was_hit_by_outlasts_its_last_port_and_the_daemon_but_no_edi
         file.write_text(text)
         document = load(file)
         assert document.topology is not None
-        with contextlib.closing(IntentDatabase(f"unix:{stack.run_dir}/intent.sock")) as database:
+        with contextlib.closing(
+            IntentDatabase(f"unix:{stack.run_dir}/intent.sock", timeout=PATIENCE)
+        ) as database:
             database.write(document.topology, {})
 
     edited = unused.replace("- 80\n", "- 81\n")

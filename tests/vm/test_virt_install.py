@@ -95,7 +95,8 @@ def test_a_machine_of_virt_install_has_address_name_and_connections(
     assert ALONE in text
     stack.apply_text(text.replace(ALONE, WITH_OTHER))
     other = ("ip", "netns", "exec", "other")
-    assert address in host.run(*other, "busybox", "nslookup", "web1.web.internal", "10.1.0.1")
+    ask_once = ("busybox", "nslookup", "-retry=1", "-timeout=30")  # the answer may be late, but not lost
+    assert address in host.run(*other, *ask_once, "web1.web.internal", "10.1.0.1")
     fetch = ("curl", "-s", "--max-time", "60", "-r", "0-999999", "-w", "%{size_download}", "-o", "/dev/null")
     assert host.run(*other, *fetch, f"http://{address}/zeros") == "1000000"
     assert "checksums" not in stack.cli("plan", str(host.directory / "topology.yaml"))
