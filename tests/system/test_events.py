@@ -313,3 +313,18 @@ def top_shows_what_is_sent(stack: Stack, by: str) -> None:
 def _client(stack: Stack) -> dict[str, Any]:
     views = stack.json("top", "--once", "--interval", "0.2", "--by", "port")
     return next(view for view in views if view["entity"] == "links/br-a--client:eth0")
+
+
+def test_a_port_that_is_opened_again_has_its_events(told: tuple[Stack, Path]) -> None:
+    """Its device is not promiscuous, as just after `del-port`. The port gets the same number again."""
+    stack, _ = told
+    port = port_of(stack, "br-b", "other")
+    last = stack.json("events")[-1]["number"]
+
+    def reported() -> list[str]:
+        events = (one for one in stack.json("events", "--kind", "port") if one["number"] > last)
+        return [one["kind"] for one in events if one["fields"]["port"] == port]
+
+    run("ip", "link", "set", port, "promisc", "off")
+    until(lambda: {"port.gone", "port.plugged"} <= set(reported()), "both are reported")
+    assert reported().index("port.gone") < reported().index("port.plugged")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
@@ -118,6 +118,7 @@ class DevicePass:
             self._apply("ports to open anew", ovs.apply, stale)
             ovs.wait_applied(OFPORT_WAIT)
             plan = self._plan()
+            self._count_as_gone({change.key for change in stale} - self.ovs.ofports.keys())
         ports = [change for change in plan.ovs_up if change.kind is Kind.PORT]
         ports = [change for change in ports if not cuts_off(change, self.desired.netlink, netlink.read)]
         ahead = ovs.ofports_of(self._backoff.allowed(ports))
@@ -139,6 +140,16 @@ class DevicePass:
             self._plan()
         if self._state.services is not None:
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
+
+    def _count_as_gone(self, ports: Collection[PortKey]) -> None:
+        """Record ports as gone when the pass began. They get the same numbers again, and need their events.
+
+        A port that is deleted between the reads of Open vSwitch and of the kernel is one of these.
+        """
+        doings = self._flows.doings
+        if doings.found is not None:
+            left = {key: number for key, number in doings.found.ofports.items() if key not in ports}
+            doings.found = replace(doings.found, ofports=left)
 
     def _is_connected(self, change: Change) -> bool:
         """Whether an uplink and the host's port in its place are ports of the switch: else the host stays."""
