@@ -14,7 +14,9 @@ import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
 from tests.multihost.labs import Lab
+from tests.multihost.test_lab import bridges, trace
 from tests.rest import rest
+from tests.system.conftest import until
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 
@@ -114,7 +116,15 @@ def test_a_part_of_a_mac_finds_its_endpoint(page: Page, lab: Lab) -> None:
     assert drawn(page, ".selected") == [f"{NAME}/blue-3"]
 
 
-def test_the_path_lights_up_or_the_rule_that_drops(page: Page) -> None:
+def test_the_path_lights_up_or_the_rule_that_drops(page: Page, lab: Lab) -> None:
+    def is_direct() -> bool:
+        view = trace(lab, "hv1", "red-1", "red-3")
+        return bool(view["delivered"]) and {*bridges(view["forth"]), *bridges(view["back"])} == {
+            "br-1",
+            "br-3",
+        }
+
+    until(is_direct, "the tunnel to hv3 is used again after its power cut")
     show(page, f"path/{NAME}/red-1/{NAME}/red-3")
     expect(page.locator(".verdict")).to_contain_text("red-1:eth0 reaches red-3:eth0")
     lit = {f"{NAME}/{name}" for name in ("red-1", "br-1", "fabric", "br-3", "red-3")}
