@@ -119,10 +119,9 @@ def test_a_part_of_a_mac_finds_its_endpoint(page: Page, lab: Lab) -> None:
 def test_the_path_lights_up_or_the_rule_that_drops(page: Page, lab: Lab) -> None:
     def is_direct() -> bool:
         view = trace(lab, "hv1", "red-1", "red-3")
-        return bool(view["delivered"]) and {*bridges(view["forth"]), *bridges(view["back"])} == {
-            "br-1",
-            "br-3",
-        }
+        if not view["delivered"]:
+            return False
+        return {*bridges(view["forth"]), *bridges(view["back"])} == {"br-1", "br-3"}
 
     until(is_direct, "the tunnel to hv3 is used again after its power cut")
     show(page, f"path/{NAME}/red-1/{NAME}/red-3")

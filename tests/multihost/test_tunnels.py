@@ -17,6 +17,7 @@ from tests import frames
 from tests.multihost.segment import HOSTS, Host, inside
 from tests.pings import unanswered
 from tests.system.conftest import until
+from vswitchctl.compiler.underlay import underlay_bridge
 
 
 def topology(underlay: str, encapsulation: str, spine: bool = False) -> dict[str, Any]:
@@ -126,7 +127,7 @@ def test_the_underlay_bridge_has_no_route_in_the_kernel(hosts: dict[str, Host], 
     """Not even a local one, which earlier releases left there."""
     assert [copied_routes(host) for host in hosts.values()] == [[]] * len(hosts)
     host = hosts["hv1"]
-    (bridge,) = (name for name in host.vsctl("list-br").split() if name.startswith("underlay"))
+    bridge = underlay_bridge("eth1")
     address = inside("hv1", "ip", "-brief", "address", "show", "dev", bridge).split()[2]
     host.kill_daemon()
     inside("hv1", "ip", "address", "flush", "dev", bridge)

@@ -27,7 +27,7 @@ queue, even without duplicate address detection (addrconf_dad_work, net/ipv6/add
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     """Set addresses and routes of each underlay device as desired, whatever it has."""
     batch, inside = Batch(), work.host.contents[ROOT]
-    on_bridges: list[tuple[Change, int, str, bool]] = []
+    bridges: dict[object, tuple[int, frozenset[str]]] = {}  # index, and the addresses that each had
     for change in changes:
         spec: UnderlaySpec = change.desired
         names = [spec.device, *([str(change.key)] if spec.has_bridge else [])]
@@ -42,13 +42,14 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
         for index in own:
             present = inside.everyones.get(index, frozenset())
             set_addresses(change, index, spec.addresses, present, batch, routed=False)
-            on_bridges += [(change, index, address, address not in present) for address in spec.addresses]
+            bridges[change.key] = index, present
         former_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.kernel_routes
         _set_routes(change, former_routes, spec.kernel_routes, batch)
     work.send(ROOT, batch)
-    for change, index, address, is_new in on_bridges:
-        if any(work.good([change])):
-            _delete_local_route(work, change, index, address, LOCAL_ROUTE_SECONDS if is_new else 0)
+    for change in work.good(one for one in changes if one.key in bridges):
+        index, had = bridges[change.key]
+        for address in change.desired.addresses:
+            _delete_local_route(work, change, index, address, 0 if address in had else LOCAL_ROUTE_SECONDS)
     work.done(len(changes))
 
 
