@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from queue import SimpleQueue
+from queue import Queue
 
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.migrations import Departure
@@ -38,7 +38,7 @@ class OutgoingMigrations:
     ) -> None:
         """handover: gives the id of one. paused: see `LibvirtDriver.paused`."""
         self.kept: tuple[Departure, ...] = ()
-        self.aborted: SimpleQueue[str] = SimpleQueue()
+        self.aborted: Queue[str] = Queue()
         self._host = host
         self._handover = handover
         self._paused = paused

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Generator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from queue import SimpleQueue
+from queue import Queue
 
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.vm_views import (
@@ -34,7 +34,7 @@ class Evacuation:
         self._goals = goals
         self._request = request
         self._stopping = threading.Event()
-        self._told: SimpleQueue[EvacuationProgress | None] = SimpleQueue()
+        self._told: Queue[EvacuationProgress | None] = Queue()
 
     def stop(self) -> None:
         """Abort the migrations under way, and start no more. Returns at once."""

@@ -6,7 +6,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterable, Iterator
-from queue import Empty, SimpleQueue
+from queue import Empty, Queue
 from struct import Struct
 from typing import NamedTuple
 
@@ -101,7 +101,7 @@ class Channel:
         self._monitor_xid = 0
         self._over = False
         self._awaited = range(0)
-        self._replies: SimpleQueue[Reply | None] = SimpleQueue()
+        self._replies: Queue[Reply | None] = Queue()
 
     def monitor(self) -> None:
         """Subscribe to changes that other controllers and tools make to flows and meters."""
@@ -126,7 +126,7 @@ class Channel:
             self._next_xid = 1
         xids = range(self._next_xid, self._next_xid + count)
         self._next_xid += count
-        self._replies = SimpleQueue()
+        self._replies = Queue()
         self._taken = 0
         self._awaited = xids
         if self._over:
