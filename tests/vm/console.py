@@ -18,6 +18,7 @@ class Console:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._socket.connect(str(path))
         self._text = ""
+        self._failure = ""
 
     @classmethod
     def when_there(cls, path: Path) -> Console:
@@ -58,8 +59,10 @@ class Console:
 
     def succeeds(self, command: str) -> bool:
         code, output = self.run(command)
-        if code:
-            print(f"in the guest, {command}: exit {code}\n{output}")  # pytest shows it where the test fails
+        failure = f"in the guest, {command}: exit {code}\n{output}"
+        if code and failure != self._failure:  # a wait repeats it hundreds of times
+            print(failure)  # pytest shows it where the test fails
+            self._failure = failure
         return code == 0
 
     def close(self) -> None:
