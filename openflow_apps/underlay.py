@@ -3,19 +3,22 @@
 Table underlay. Incoming frames are copies, for the kernel has them, too; so all but a few are dropped. Open
 vSwitch decapsulates tunnel packets, and learns a neighbour's MAC, where the frame would go to a port with an
 address, which is the bridge's own device.
+
+On other bridges, table output drops frames that it would decapsulate, too: `compiler/forged_tunnels.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.switch import Switch
+from vswitchctl.model.switch import Switch, SwitchNetwork, TunnelGuard
 from vswitchctl.pipeline.actions import OFPP_LOCAL, output
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.fields import (
+    ETH_DST,
     ETH_TYPE,
     ETH_TYPE_ARP,
     ETH_TYPE_IPV4,
@@ -28,10 +31,16 @@ from vswitchctl.pipeline.fields import (
     PROTO_UDP,
     UDP_DST,
 )
-from vswitchctl.pipeline.tables import UNDERLAY, Table
+from vswitchctl.pipeline.registers import NETWORK
+from vswitchctl.pipeline.tables import OUTPUT, UNDERLAY, Table
 
 TUNNEL = 100
 """Priority: none of these flows match the same frame."""
+
+FORGED = 200
+"""Priority in table output: above every flow that outputs."""
+
+_IP = ((4, ETH_TYPE_IPV4), (6, ETH_TYPE_IPV6))
 
 _OUT = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])
 _NATIVE = Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port")}, [output(Var("to"))])
@@ -42,7 +51,21 @@ _IN = {
         {IN_PORT: Var("port"), ETH_TYPE: dl_type, IP_PROTO: PROTO_UDP, UDP_DST: Var("udp")},
         [output(OFPP_LOCAL)],
     )
-    for version, dl_type in ((4, ETH_TYPE_IPV4), (6, ETH_TYPE_IPV6))
+    for version, dl_type in _IP
+}
+_FORGED = {
+    version: Template(
+        OUTPUT,
+        FORGED,
+        {
+            NETWORK: Var("network"),
+            ETH_DST: Var("mac"),
+            ETH_TYPE: dl_type,
+            IP_PROTO: PROTO_UDP,
+            UDP_DST: Var("udp"),
+        },
+    )
+    for version, dl_type in _IP
 }
 _NEIGHBOUR = {
     4: Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port"), ETH_TYPE: ETH_TYPE_ARP}, [output(OFPP_LOCAL)]),
@@ -60,13 +83,19 @@ _NEIGHBOUR = {
 }
 
 
+def _forged(networks: Iterable[SwitchNetwork], guard: TunnelGuard) -> Iterator[Flow]:
+    for network in networks:
+        for mac, version, udp in () if network.tag in guard.exempt else guard.packets:
+            yield _FORGED[version](cookie(network.owner), network=network.tag, mac=mac, udp=udp)
+
+
 @dataclass(frozen=True)
 class Underlay:
     """App: tunnel endpoints of the userspace datapath."""
 
     name: str = "underlay"
     tables: tuple[Table, ...] = (UNDERLAY,)
-    reads: tuple[str, ...] = ("owner", "ports", "underlay")
+    reads: tuple[str, ...] = ("owner", "ports", "underlay", "networks", "tunnel_guard")
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """What Open vSwitch itself sends goes out: tunnels, ARP requests and neighbour solicitations.
@@ -76,6 +105,8 @@ class Underlay:
         for one in switch.ports:
             if one.native is not None:
                 yield _NATIVE(cookie(one.owner), port=one.ofport, to=one.native)
+        if switch.tunnel_guard is not None:
+            yield from _forged(switch.networks, switch.tunnel_guard)
         if switch.underlay is None:
             return
         mark, (port, versions, udp_ports) = cookie(switch.owner), switch.underlay

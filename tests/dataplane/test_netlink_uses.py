@@ -46,3 +46,14 @@ def test_what_it_is_a_member_of_and_what_is_made_on_it(host: Host) -> None:
     host.ip("link", "add", "link", "eth2", "name", "guest", "type", "macvtap")
     assert use(host, "eth2") == DeviceUse(above={"guest": "macvtap"})
     assert use(host, "eth3") == DeviceUse(), "the other end of a veth pair is not on top of it"
+
+
+def test_veth_pairs_that_lead_to_a_device_or_into_a_linux_bridge(host: Host) -> None:
+    host.ip("link", "add", "br0", "type", "bridge")
+    for name in ("eth2", "eth3"):
+        host.ip("link", "set", name, "master", "br0")
+    devices = host.driver.read().addressed
+    assert devices["eth1"].peers == {"eth1-far"}
+    assert devices["br0"].peers == {"eth2-far", "eth3-far"}
+    host.ip("link", "set", "eth3", "nomaster")
+    assert host.driver.read().addressed["br0"].peers == {"eth2-far"}

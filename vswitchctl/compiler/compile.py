@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from vswitchctl.compiler.acls import AclSets, set_numbers
 from vswitchctl.compiler.flows import FlowCompiler
+from vswitchctl.compiler.forged_tunnels import HostTunnels, host_tunnels, tunnel_guards
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.compiler.kept_ports import CoveredPorts
 from vswitchctl.compiler.lan_gateways import Heard, answered, answering, heard_at_uplinks
@@ -42,7 +43,7 @@ from vswitchctl.model.state import (
     PortKey,
     TunnelEnds,
 )
-from vswitchctl.model.switch import AclSet, Coverage, PortAcl, Switch
+from vswitchctl.model.switch import AclSet, Coverage, PortAcl, Switch, TunnelGuard
 from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App, MeterApp
 from vswitchctl.topology.graph import pair, wires
@@ -76,6 +77,9 @@ def provisional(desired: DesiredState, facts: Facts) -> Facts:
     return replace(facts, ofports={**facts.ofports, **made_up})
 
 
+NO_TUNNELS = HostTunnels()
+
+
 class TopologyCompiler:
     """Incremental compiler of one topology.
 
@@ -102,16 +106,26 @@ class TopologyCompiler:
         self._covered = Latest(partial(covered, CoveredPorts()))
         self._cookies = Latest(Owners), Latest(Owners)
         self._pending, self._tunnels = Latest(_pending), Latest(_tunnels)
-        self._bonds = Latest(_bonds)
+        self._bonds, self._guards = Latest(_bonds), Latest(tunnel_guards)
         self._services = ServiceCompiler()
         self._compile_meters = Latest(partial(_meters_of, apps))
         self._flows: dict[str, _BridgeCompiler] = {}
 
+    def ends(self, stored: Stored, facts: Facts) -> TunnelEnds | None:
+        """What its tunnels need of the host. `compile` reuses the work."""
+        if not stored.topology.hosts:
+            return None
+        layout, _ = self._layout_of(stored.topology)
+        return self._wiring.compile(layout, self._own(layout, stored, facts), stored.home).ends
+
+    def _own(self, layout: Topology, stored: Stored, facts: Facts) -> Facts:
+        return self._same_facts(self._facts(layout, stored.home, *_inputs(facts)))
+
     @without_collecting
-    def compile(self, stored: Stored, facts: Facts) -> DesiredState:
+    def compile(self, stored: Stored, facts: Facts, tunnels: HostTunnels = NO_TUNNELS) -> DesiredState:
         """The desired state; unchanged parts are the same objects as before."""
         layout, policy = self._layout_of(stored.topology)
-        own = self._same_facts(self._facts(layout, stored.home, *_inputs(facts)))
+        own = self._own(layout, stored, facts)
         meters = self._same_meters(stored.meters)
         wired = self._wiring.compile(layout, own, stored.home)
         wiring = self._queues.compile(wired, layout, own, stored.home, meters)
@@ -125,13 +139,14 @@ class TopologyCompiler:
         acl_sets = self._acl_sets(stored.topology, numbers, stored.places)
         switches = self._covered(bare, self._coverage({s.number: s.coverage for s in acl_sets}))
         metered = self._compile_meters(bare)
+        guards = self._guards(tunnels, bare, wiring.ovs, own.ofports)
         places = self._same_places(stored.places)
         of_layout, of_policy = self._cookies
         cookies = [of_layout(layout), of_policy(policy, places)]
         return DesiredState(
             netlink=wiring.netlink,
             ovs=wiring.ovs,
-            flows=self._compile_flows([*switches, *self._bonds(wiring)], acl_sets, facts.carried),
+            flows=self._compile_flows([*switches, *self._bonds(wiring)], acl_sets, facts.carried, guards),
             cookies=_chained(cookies),
             pending=self._pending(layout, wiring, own),
             remarks=dict(wiring.remarks),
@@ -156,11 +171,12 @@ class TopologyCompiler:
         switches: Sequence[tuple[Switch, frozenset[int]]],
         acl_sets: tuple[AclSet, ...],
         carried: frozenset[int],
+        guards: Mapping[str, TunnelGuard],
     ) -> dict[str, PartedTable]:
         kept = self._flows
         self._flows = {bare.name: kept.get(bare.name) or _BridgeCompiler(self._apps) for bare, _ in switches}
         return {
-            bare.name: self._flows[bare.name].compile(bare, used, acl_sets, carried)
+            bare.name: self._flows[bare.name].compile(bare, used, acl_sets, carried, guards.get(bare.name))
             for bare, used in switches
         }
 
@@ -182,11 +198,17 @@ class _BridgeCompiler:
         self._flows = FlowCompiler(apps)
 
     def compile(
-        self, bare: Switch, used: frozenset[int], acl_sets: tuple[AclSet, ...], carried: frozenset[int]
+        self,
+        bare: Switch,
+        used: frozenset[int],
+        acl_sets: tuple[AclSet, ...],
+        carried: frozenset[int],
+        guard: TunnelGuard | None,
     ) -> PartedTable:
         policies = (port.acl for port in bare.ports) if carried else ()
         renewed = self._carried(tuple(acl for acl in policies if acl is not None and acl.zone in carried))
-        return self._flows.compile(replace(bare, acl_sets=self._used(used, acl_sets), carried=renewed))
+        sets = self._used(used, acl_sets)
+        return self._flows.compile(replace(bare, acl_sets=sets, carried=renewed, tunnel_guard=guard))
 
 
 def _meters_of(apps: Sequence[App], switches: Sequence[Switch]) -> dict[str, tuple[Meter, ...]]:
@@ -266,6 +288,8 @@ class Compiler:
         self._compilers: dict[str, TopologyCompiler] = {}
         self._netlink, self._ovs = Latest(partial(_united, NetlinkState)), Latest(partial(_united, OvsState))
         self._underlays = UnderlayCompiler(apps)
+        self._same_ends, self._same_tunnels = Steady[tuple[TunnelEnds, ...]](), Steady[HostTunnels]()
+        self._tunnels = Latest(host_tunnels)
 
     @without_collecting
     def compile(
@@ -280,12 +304,13 @@ class Compiler:
             name: self._compilers.get(name) or TopologyCompiler(self._apps)
             for name in sorted({*intent, *({keep} & self._compilers.keys())})
         }
-        parts = [
-            compiler.compile(intent[name], facts)
-            for name, compiler in self._compilers.items()
-            if name in intent
+        topologies = [
+            (compiler, intent[name]) for name, compiler in self._compilers.items() if name in intent
         ]
-        ends = tuple(sorted([*beside, *(one for part in parts for one in part.ends)]))
+        needed = (compiler.ends(stored, facts) for compiler, stored in topologies)
+        ends = self._same_ends(tuple(sorted([*beside, *filter(None, needed)])))
+        tunnels = self._same_tunnels(self._tunnels(ends, facts.devices))
+        parts = [compiler.compile(stored, facts, tunnels) for compiler, stored in topologies]
         if ends:
             parts.append(self._underlays.compile(ends, facts))
         return DesiredState(

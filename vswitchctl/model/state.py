@@ -343,6 +343,7 @@ class Device(NamedTuple):
     """What we need to know of a device that is not ours. tap: or TUN.
 
     addresses: global ones, with their prefixes. given: those of them that it has from us.
+    peers: the other ends on this host of veth pairs that end at it, or at its ports if it is a Linux bridge.
     """
 
     tap: bool
@@ -351,6 +352,7 @@ class Device(NamedTuple):
     up: bool
     addresses: frozenset[str]
     given: frozenset[str] = frozenset()
+    peers: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -518,6 +518,21 @@ class Underlay(NamedTuple):
     udp_ports: tuple[int, ...]
 
 
+class TunnelPacket(NamedTuple):
+    """What the userspace datapath decapsulates: by destination MAC, IP version and UDP port."""
+
+    mac: int
+    version: int
+    udp_port: int
+
+
+class TunnelGuard(NamedTuple):
+    """Packets that no network may carry, except those with the tags in `exempt`."""
+
+    packets: tuple[TunnelPacket, ...] = ()
+    exempt: frozenset[int] = frozenset()
+
+
 @dataclass(frozen=True, slots=True)
 class Switch:
     """One bridge. Every tuple is sorted, so that the same intent gives the same flows byte for byte.
@@ -543,3 +558,4 @@ class Switch:
     bond: bool = False
     services: tuple[SwitchService, ...] = ()
     nats: tuple[SwitchNat, ...] = ()
+    tunnel_guard: TunnelGuard | None = None

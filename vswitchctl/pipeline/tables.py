@@ -407,7 +407,7 @@ QOS_TO_PACKETS = Table(
 OUTPUT = Table(
     120,
     "output",
-    matches=frozenset({"network", "out_port", "mesh"}),
+    matches=frozenset({"network", "out_port", "mesh", "dl_dst", "dl_type", "nw_proto", "udp_dst"}),
     sets=frozenset({"output", "vlan_vid", "tun_id"}),
     next=frozenset({"lan_to"}),
     purpose="the port's form of the network, tagged or not, or its number in a tunnel, and out",

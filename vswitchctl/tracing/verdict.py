@@ -27,6 +27,7 @@ from vswitchctl.pipeline.tables import (
     MTU,
     NAT_IN_DONE,
     NAT_OUT_DONE,
+    OUTPUT,
     PORT_SECURITY,
     ROUTE,
     SOURCE_ADDRESS,
@@ -190,6 +191,8 @@ class Judge:
             reason = f": {self.rule_words(cause[0], 0)} has no outer address for it"
         elif step.table == FLOATING_KNOWN.id:
             reason = f": {self._unheard(walk, last, packet)}"
+        elif step.table == OUTPUT.id and "dl_dst=" in step.match:
+            reason = ": it looks like a tunnel packet for this host, which no network may carry"
         else:
             reason = f" by {self.rule_words(*cause)}" if cause else ": no flow there matches it"
         return Decision("dropped", f"dropped {place}{reason}", last)

@@ -252,12 +252,21 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
 
 def _addressed(root: Contents) -> Iterator[tuple[str, Device]]:
     """Foreign devices with their addresses; of TAPs, and devices of ours, only those that have one."""
-    none = frozenset[str]()
+    none, peers = frozenset[str](), _peers(root)
     for link in root.links.values():
         addresses = root.everyones.get(link.index, none)
         if addresses or (link.owner is None and link.kind != TAP):
-            given = root.given.get(link.index, none)
-            yield link.name, Device(link.kind == TAP, link.mac, link.mtu, link.up, addresses, given)
+            given, ends = root.given.get(link.index, none), frozenset(peers.get(link.index, none))
+            yield link.name, Device(link.kind == TAP, link.mac, link.mtu, link.up, addresses, given, ends)
+
+
+def _peers(root: Contents) -> Mapping[int, set[str]]:
+    """See `Device.peers`, by ifindex."""
+    found = defaultdict[int, set[str]](set)
+    for link in root.links.values():
+        if link.kind == "veth" and link.peer_nsid is None and link.peer in root.by_index:
+            found[link.master if _bridge_of(root, link) else link.index].add(root.by_index[link.peer].name)
+    return found
 
 
 def _tuns(inside: Contents) -> Iterator[TunSpec]:
