@@ -9,6 +9,7 @@ import re
 import select
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -50,7 +51,12 @@ def limited(stack: Stack, tmp_path: Path) -> tuple[Stack, Path]:
 
 
 def iperf(sender: str, receiver: str, address: str, *options: str) -> Any:
-    """What arrived, as the receiver counted it by its own clock."""
+    """What arrived, as the receiver counted it by its own clock.
+
+    iperf3 opens UDP with one datagram each way, which it never repeats. So the buckets that the last
+    measurement emptied have to fill first.
+    """
+    time.sleep(BURST_PART)
     argv = enter(receiver, "iperf3", "--server", "--one-off", "--forceflush", "--bind", address)
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as server:
         try:
