@@ -31,13 +31,15 @@ SERVER = """
 import select, socket, sys
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams, socket.create_server(("", 80)) as streams:
     datagrams.bind(("", 53))
+    answered = []
     print("ready", flush=True)
     while True:
         ready, _, _ = select.select([streams, datagrams], [], [])
         if streams in ready:
             connection, (address, _) = streams.accept()
             connection.sendall(f"{sys.argv[1]} saw {address}".encode())
-            connection.close()
+            connection.shutdown(socket.SHUT_WR)
+            answered.append(connection)  # close() would reset it, and that may overtake the answer
         if datagrams in ready:
             _, (address, port) = datagrams.recvfrom(100)
             datagrams.sendto(f"{sys.argv[1]} saw {address}".encode(), (address, port))
@@ -68,9 +70,11 @@ def server(namespace: str) -> Iterator[None]:
     """One that says which address it sees."""
     command = ["ip", "netns", "exec", namespace, sys.executable, "-c", SERVER, namespace]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout is not None and process.stdout.readline() == "ready\n"
-        yield
-        process.kill()
+        try:
+            assert process.stdout is not None and process.stdout.readline() == "ready\n"
+            yield
+        finally:
+            process.kill()
 
 
 @contextlib.contextmanager
