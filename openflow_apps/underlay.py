@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from openflow_apps.acl_rules import FAMILIES
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import Switch, SwitchNetwork, TunnelGuard
 from vswitchctl.pipeline.actions import OFPP_LOCAL, output
@@ -21,7 +22,6 @@ from vswitchctl.pipeline.fields import (
     ETH_DST,
     ETH_TYPE,
     ETH_TYPE_ARP,
-    ETH_TYPE_IPV4,
     ETH_TYPE_IPV6,
     ICMPV6_NA,
     ICMPV6_TYPE,
@@ -40,8 +40,6 @@ TUNNEL = 100
 FORGED = 200
 """Priority in table output: above every flow that outputs."""
 
-_IP = ((4, ETH_TYPE_IPV4), (6, ETH_TYPE_IPV6))
-
 _OUT = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])
 _NATIVE = Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port")}, [output(Var("to"))])
 _IN = {
@@ -51,7 +49,7 @@ _IN = {
         {IN_PORT: Var("port"), ETH_TYPE: dl_type, IP_PROTO: PROTO_UDP, UDP_DST: Var("udp")},
         [output(OFPP_LOCAL)],
     )
-    for version, dl_type in _IP
+    for version, dl_type in FAMILIES.items()
 }
 _FORGED = {
     version: Template(
@@ -65,7 +63,7 @@ _FORGED = {
             UDP_DST: Var("udp"),
         },
     )
-    for version, dl_type in _IP
+    for version, dl_type in FAMILIES.items()
 }
 _NEIGHBOUR = {
     4: Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port"), ETH_TYPE: ETH_TYPE_ARP}, [output(OFPP_LOCAL)]),
@@ -85,7 +83,9 @@ _NEIGHBOUR = {
 
 def _forged(networks: Iterable[SwitchNetwork], guard: TunnelGuard) -> Iterator[Flow]:
     for network in networks:
-        for mac, version, udp in () if network.tag in guard.exempt else guard.packets:
+        if network.tag in guard.exempt:
+            continue
+        for mac, version, udp in guard.packets:
             yield _FORGED[version](cookie(network.owner), network=network.tag, mac=mac, udp=udp)
 
 

@@ -151,7 +151,6 @@ class TopologyCompiler:
             pending=self._pending(layout, wiring, own),
             remarks=dict(wiring.remarks),
             tunnels=self._tunnels(layout.name, wiring),
-            ends=() if wiring.ends is None else (wiring.ends,),
             uplinks=frozenset(one.device for one in wiring.uplinks),
             answered=answered(bare, heard),
             lan_uplinks=self._lan_uplinks(layout, wiring),

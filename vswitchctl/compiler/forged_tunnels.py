@@ -25,12 +25,12 @@ class HostTunnels(NamedTuple):
 
 def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> HostTunnels:
     """ends: of all topologies, since they share the datapath."""
-    found = [(one, devices[one.device].mac) for one in ends if one.udp_ports and one.device in devices]
-    macs = {mac for _, mac in found if mac}
+    there = (one for one in ends if one.udp_ports and one.device in devices)
+    found = [(one, mac) for one in there if (mac := devices[one.device].mac)]
+    macs = {mac for _, mac in found}
     packets = {
         TunnelPacket(mac_number(mac), ip_interface(one.address).version, port)
         for one, mac in found
-        if mac
         for port in one.udp_ports
     }
     # By MAC, for a VLAN device has that of its parent.
@@ -47,14 +47,15 @@ def tunnel_guards(
     """
     if not tunnels.packets:
         return {}
-    underlay = {
-        part.tag
-        for switch in switches
-        for inlet in tunnels.inlets
-        if (number := ofports.get(PortKey(switch.name, inlet))) is not None
-        for port in switch.ports
-        if port.ofport == number
-        for part in port.memberships
-    }
-    guard = TunnelGuard(tunnels.packets, frozenset(underlay))
+    exempt = frozenset(tag for switch in switches for tag in _networks_of(tunnels.inlets, switch, ofports))
+    guard = TunnelGuard(tunnels.packets, exempt)
     return {switch.name: guard for switch in switches if ovs.bridges[switch.name].datapath_type == "netdev"}
+
+
+def _networks_of(devices: Iterable[str], switch: Switch, ofports: Mapping[PortKey, int]) -> set[int]:
+    """Tags of the networks in which a bridge has any of these devices as a port."""
+    keys = (PortKey(switch.name, device) for device in devices)
+    numbers = {ofports[key] for key in keys if key in ofports}
+    if not numbers:
+        return set()
+    return {part.tag for port in switch.ports if port.ofport in numbers for part in port.memberships}

@@ -529,8 +529,8 @@ class TunnelPacket(NamedTuple):
 class TunnelGuard(NamedTuple):
     """Packets that no network may carry, except those with the tags in `exempt`."""
 
-    packets: tuple[TunnelPacket, ...] = ()
-    exempt: frozenset[int] = frozenset()
+    packets: tuple[TunnelPacket, ...]
+    exempt: frozenset[int]
 
 
 @dataclass(frozen=True, slots=True)
