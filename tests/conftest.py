@@ -10,6 +10,8 @@ from hypothesis import HealthCheck, settings
 
 from vswitchctl.time_scale import TIME_SCALE, scaled
 
+pytest.register_assert_rewrite("tests.support")
+
 # Who starts the tests in the background may have them ignore Ctrl-C, and all that they start: signal(7).
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -35,7 +37,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if report.failed:
-        from tests.lab_logs import last_warnings
+        from tests.support.lab_logs import last_warnings
 
         report.sections[:0] = last_warnings()
     return report

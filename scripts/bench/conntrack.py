@@ -29,7 +29,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.dataplane.instances import Ovs, host_namespace, open_vswitch
+from tests.support.switch.instances import Ovs, host_namespace, open_vswitch
 from vswitchctl.drivers.conntrack.select import (
     Leaving,
     TransferredConnections,

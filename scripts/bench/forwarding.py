@@ -33,7 +33,7 @@ from typing import NamedTuple
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from tests.multihost.labs import Lab
+from tests.support.lab.labs import Lab
 
 HERE = Path(__file__).parent
 PORT = "5201"

@@ -45,7 +45,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 import plain
 from moving import ADDRESS, HERE, KINDS, PEER, PROBE_MS, TRANSLATED, Move, Pauses, Way, at_peer, moved
 
-from tests.migration.guests import GuestLab
+from tests.support.migration.guests import GuestLab
 
 WAYS = {
     "plain": plain.WAY,

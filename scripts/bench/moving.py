@@ -19,8 +19,8 @@ import libvirt
 import libvirt_qemu
 from usage import cpu_seconds, processes_beside
 
-from tests.migration.guests import GuestLab
-from tests.vm.console import Console
+from tests.support.migration.guests import GuestLab
+from tests.support.vms.console import Console
 from vswitchctl.drivers.libvirt import events
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.lab.libvirt import SOCKET

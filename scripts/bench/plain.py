@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from moving import PEER, Way
 
-from tests.migration.guests import GuestLab
+from tests.support.migration.guests import GuestLab
 
 BRIDGE = "plain"
 WAY = Way("plain", "52:54:00:aa:00:02", "plain", BRIDGE)

@@ -38,7 +38,7 @@ from typing import Any
 from usage import cpu_seconds
 from watch import watched
 
-from tests.stream import End, Result, streaming
+from tests.support.traffic.stream import End, Result, streaming
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology

@@ -17,9 +17,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.stream import End, Result, streaming
-from tests.system.conftest import ROOT, Stack, reused, shared, until, until_addressed
-from tests.system.servers import crash_and_return
+from tests.support.daemon.servers import crash_and_return
+from tests.support.daemon.stack import Stack, reused, shared, until, until_addressed
+from tests.support.paths import ROOT
+from tests.support.traffic.stream import End, Result, streaming
 
 pytestmark = pytest.mark.alone
 __all__ = ["shared"]

@@ -11,11 +11,12 @@ import time
 
 import pytest
 
-from tests.pings import unanswered
-from tests.probe import probe
-from tests.reachability import difference, expected_pairs
-from tests.system.conftest import TOPOLOGIES, Stack, machine, reused, run, shared, until
-from tests.system.servers import crash, crash_and_return
+from tests.support.daemon.servers import crash, crash_and_return
+from tests.support.daemon.stack import Stack, machine, reused, run, shared, until
+from tests.support.paths import TOPOLOGIES
+from tests.support.traffic.pings import unanswered
+from tests.support.traffic.probe import probe
+from tests.support.traffic.reachability import difference, expected_pairs
 from vswitchctl.topology.load import load
 
 __all__ = ["shared"]

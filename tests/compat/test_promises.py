@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 import typer.main
 
-from tests.system.conftest import PATIENCE
+from tests.support.daemon.stack import PATIENCE
 from vswitchctl.api.app import create_app
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app

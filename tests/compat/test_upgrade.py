@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import PATIENCE
+from tests.support.daemon.stack import PATIENCE
 from vswitchctl.drivers.processes.database_copy import DATABASE, ask, read_schema
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer, schema_file

@@ -8,13 +8,20 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from instances import HostNamespace, Ovs, database, host_namespace, open_vswitch, short_directory
-from intent_server import IntentServer, intent_server
-from netlink_host import Host, netlink_host
-from simulated_switches import Switches
 
 import vswitchctl.intent
-from tests.policies import document
+from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.simulation.policies import document
+from tests.support.switch.instances import (
+    HostNamespace,
+    Ovs,
+    database,
+    host_namespace,
+    open_vswitch,
+    short_directory,
+)
+from tests.support.switch.netlink_host import Host, netlink_host
+from tests.support.switch.simulated_switches import Switches
 from vswitchctl.drivers.openflow import OpenFlowDriver
 
 
@@ -97,7 +104,7 @@ def short_tmp() -> Iterator[Path]:
 
 @pytest.fixture
 def switches(make_ovs: Callable[..., Ovs]) -> Iterator[Switches]:
-    """Bridges without devices, for the endpoints of `tests.policies.document`."""
+    """Bridges without devices, for the endpoints of `tests.support.simulation.policies.document`."""
     made = Switches(make_ovs(dummy=True), list(document(Random(0)).endpoints()))
     try:
         yield made

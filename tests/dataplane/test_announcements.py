@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 
-from silent_ends import until
-from two_switches import Switch, site, topology
-
 from openflow_apps.learning import announcement
+from tests.support.switch.two_switches import Switch, site, topology
+from tests.support.traffic.silent_ends import until
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.intent.allocation import allocate_tags
 

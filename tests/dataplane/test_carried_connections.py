@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from silent_ends import SECONDS, Stream, opened, until
-from two_switches import MACHINE, PEER, Site, Switch, site
 
+from tests.support.switch.two_switches import MACHINE, PEER, Site, Switch, site
+from tests.support.traffic.silent_ends import SECONDS, Stream, opened, until
 from vswitchctl.drivers.conntrack.select import missing, select_transferable, unrenewed
 
 CLOSED: list[dict[str, Any]] = [

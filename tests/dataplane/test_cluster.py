@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from cluster_hosts import Host, hosts, unite
 
-from tests.dataplane.test_intent_db import Client, lans, rich
+from tests.support.database.clients import Client, lans, rich
+from tests.support.database.cluster_hosts import Host, hosts, unite
 from vswitchctl.cli.main import run as type_command
 from vswitchctl.cluster import members
 from vswitchctl.drivers.processes.database_file import run_tool

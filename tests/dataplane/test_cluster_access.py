@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import cluster_hosts
 import pytest
-from authorities import Authority
-from cluster_hosts import Host, Site, hosts
-from instances import run
 
-from tests.dataplane.test_intent_db import SECONDS, Client, lans
-from tests.dataplane.test_intent_migrations import record
+from tests.support.database import cluster_hosts
+from tests.support.database.authorities import Authority
+from tests.support.database.clients import SECONDS, Client, lans
+from tests.support.database.cluster_hosts import Host, Site, hosts
+from tests.support.samples.migration_records import record
+from tests.support.switch.instances import run
 from vswitchctl.doctor.collect import database_facts
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import Forbidden, Unreachable

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import cluster_hosts
 import pytest
-from cluster_hosts import Host, hosts, unite
 
-from tests.dataplane.test_intent_db import Client, lans
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.database import cluster_hosts
+from tests.support.database.clients import Client, lans
+from tests.support.database.cluster_hosts import Host, hosts, unite
 from vswitchctl.cluster.faults import Fault, faults
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.doctor.collect import database_facts

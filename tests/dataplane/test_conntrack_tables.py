@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 import pytest
-from instances import Ovs
-from silent_ends import until
 
+from tests.support.switch.instances import Ovs
+from tests.support.traffic.silent_ends import until
 from vswitchctl.drivers.conntrack.packed import UNKNOWN
 from vswitchctl.drivers.conntrack.packets import BOTH_NAT
 from vswitchctl.drivers.conntrack.select import REFRESH, missing, select_transferable, unrenewed

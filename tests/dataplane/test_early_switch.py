@@ -8,8 +8,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from instances import Ovs
-
+from tests.support.switch.instances import Ovs
 from vswitchctl.daemon.switch import Switch
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled

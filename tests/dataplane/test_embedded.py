@@ -14,9 +14,9 @@ from importlib.resources import files
 from pathlib import Path
 
 import pytest
-from instances import HostNamespace, Ovs, database, run, wait_exit
 
-from tests.system.conftest import PATIENCE
+from tests.support.daemon.stack import PATIENCE
+from tests.support.switch.instances import HostNamespace, Ovs, database, run, wait_exit
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pid, system_ovs_running
 from vswitchctl.drivers.processes.restart_log import RestartLog

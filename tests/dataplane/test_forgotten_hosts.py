@@ -6,10 +6,10 @@ import contextlib
 import time
 
 import pytest
-from intent_server import IntentServer
 
-from tests.dataplane.test_intent_db import SECONDS, Client, Open, connect
-from tests.dataplane.test_intent_migrations import record
+from tests.support.database.clients import SECONDS, Client, Open, connect
+from tests.support.database.intent_server import IntentServer
+from tests.support.samples.migration_records import record
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.reporter import Reporter

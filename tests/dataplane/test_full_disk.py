@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from cluster_hosts import Host, hosts, unite
-from instances import run
 
-from tests.dataplane.test_intent_db import Client, lans
+from tests.support.database.clients import Client, lans
+from tests.support.database.cluster_hosts import Host, hosts, unite
+from tests.support.switch.instances import run
 from vswitchctl.cluster.faults import faults
 from vswitchctl.drivers.processes.member_file import topologies_in
 from vswitchctl.errors import Unreachable, UserError

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from intent_server import IntentServer
 
-from tests.dataplane.test_intent_db import Open, connect
-from tests.system.conftest import until
-from tests.unit.test_moves import NIC, topology
+from tests.support.daemon.stack import until
+from tests.support.database.clients import Open, connect
+from tests.support.database.intent_server import IntentServer
+from tests.support.samples.moving_vm import NIC, topology
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.moves import Arrival, Move

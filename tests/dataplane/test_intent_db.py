@@ -7,20 +7,20 @@ import json
 import os
 import resource
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from threading import Barrier, Event
-from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, given, settings
-from instances import SCHEMA_DIR
-from intent_server import IntentServer, intent_server
 
-from tests.strategies import topologies
-from tests.unit.test_intent_rows import RICH, names_in_order
+from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, lans, rich
+from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.samples.rich_topology import RICH, names_in_order
+from tests.support.simulation.strategies import topologies
+from tests.support.switch.instances import SCHEMA_DIR
 from vswitchctl.errors import Conflict, InvalidTopology, NotFound, Unreachable
 from vswitchctl.intent.connection import ENTITIES_PER_SECOND
 from vswitchctl.intent.database import IntentDatabase
@@ -30,71 +30,13 @@ from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology, entities
 
-SECONDS = 60
-"""Until a wait for an event counts as failed; nothing here takes this long."""
+__all__ = ["connect"]
+
 
 SAID_BY_HOSTS = {FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER}
 CONTENT = [
     name for name in json.loads(schema_path().read_text())["tables"] if name not in ASIDE | SAID_BY_HOSTS
 ]
-
-
-class Client(IntentDatabase):
-    """A client that can wait for what others write: it reaches each replica when it does."""
-
-    def __init__(self, remote: str, on_change: Callable[[], None] | None = None, **keys: Any) -> None:
-        self._news = Event()
-        self._pass_on = on_change
-        super().__init__(remote, on_change=self._changed, **keys)
-
-    def _changed(self) -> None:
-        self._news.set()
-        if self._pass_on is not None:
-            self._pass_on()
-
-    def wait_for(self, name: str, generation: int = 1, line: tuple[str, str] | None = None) -> Stored:
-        """line: an entity and the source that it is to have by then."""
-        while True:
-            self._news.clear()
-            stored = self.read().get(name)
-            there = line is None or (stored is not None and stored.sources.get(line[0]) == line[1])
-            if stored is not None and stored.generation >= generation and there:
-                return stored
-            assert self._news.wait(SECONDS), f"generation {generation} of '{name}' never came"
-
-
-Open = Callable[..., Client]
-
-
-@pytest.fixture
-def connect(server: IntentServer) -> Iterator[Open]:
-    """`connect(host='hv1', timeout=..., on_change=...)`: clients that are closed at the end."""
-    with contextlib.ExitStack() as stack:
-
-        def make(
-            remote: str = server.remote, host: str = "hv1", timeout: float = SECONDS, **keys: Any
-        ) -> Client:
-            db = Client(remote, host=host, timeout=timeout, **keys)
-            return stack.enter_context(contextlib.closing(db))
-
-        yield make
-
-
-def lans(name: str, *networks: str, bridge: str = "", description: str = "") -> Topology:
-    """A topology of some networks and one bridge."""
-    return Topology.model_validate(
-        {
-            "name": name,
-            "description": description,
-            "tenants": {"t": {"description": description}},
-            "networks": {network: {"tenant": "t", "description": description} for network in networks},
-            "nodes": {bridge or f"br-{name}": {"kind": "bridge", "description": description}},
-        }
-    )
-
-
-def rich(**changes: Any) -> Topology:
-    return Topology.model_validate(RICH | changes)
 
 
 # --- what is stored
@@ -173,15 +115,6 @@ def test_two_topologies_side_by_side(connect: Open) -> None:
 
 
 # --- one ACL or group alone
-
-
-def acl(name: str, *ports: int) -> PolicyChange:
-    rule = {"direction": "in", "action": "allow", "protocol": "tcp", "ports": list(ports)}
-    return PolicyChange("acls", name, (Rule.model_validate(rule),), f"{name}.yaml:1")
-
-
-def fine(_stored: Stored) -> None:
-    """Nothing speaks against it."""
 
 
 def test_one_acl_is_written_read_and_removed_and_nothing_else_is_touched(connect: Open) -> None:

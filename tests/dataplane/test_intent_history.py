@@ -13,12 +13,12 @@ from threading import Barrier
 
 import pytest
 from hypothesis import HealthCheck, given, settings
-from instances import run
-from intent_server import IntentServer, intent_server
 
-from tests.dataplane.test_intent_db import SECONDS, Client, Open, acl, connect, fine, lans, rich
-from tests.strategies import topologies
-from tests.unit.test_intent_rows import RICH, names_in_order
+from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, lans, rich
+from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.samples.rich_topology import RICH, names_in_order
+from tests.support.simulation.strategies import topologies
+from tests.support.switch.instances import run
 from vswitchctl.drivers.processes.database_file import prepare_database
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.history import DESTROYED_KEPT, GENERATIONS_KEPT

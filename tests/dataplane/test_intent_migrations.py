@@ -3,27 +3,17 @@
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime
 from threading import Thread
 
-from intent_server import IntentServer
-
-from tests.dataplane.test_intent_db import SECONDS, Open, connect, lans
-from vswitchctl.model.migrations import Departure, MigrationView, Outcome, Step, StepView
+from tests.support.database.clients import SECONDS, Open, connect, lans
+from tests.support.database.intent_server import IntentServer
+from tests.support.samples.migration_records import record
+from vswitchctl.model.migrations import Departure, MigrationView, Outcome, Step
 from vswitchctl.model.moves import Move
 
 __all__ = ["connect"]
 
 MOVE = Move("hv1", "l", "db", 1, "hv2", "br1")
-
-
-def record(number: str, outcome: Outcome = Outcome.FINISHED, **more: str) -> MigrationView:
-    handed = StepView(phase=Step.HANDED_OVER.phase, step=Step.HANDED_OVER, at_ms=500, clock="hv2")
-    fields = {"domain": "db", "from_host": "hv1", "to_host": "hv2", **more}
-    return MigrationView(
-        began=datetime(2026, 1, 31, tzinfo=UTC), id=number, topology="l", entity="nodes/db",
-        outcome=outcome, steps=(handed,), **fields,
-    )  # fmt: skip
 
 
 def test_both_hosts_tell_of_a_hand_over_that_both_saw(connect: Open) -> None:

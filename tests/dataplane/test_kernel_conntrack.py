@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from instances import HostNamespace
 from pyroute2 import NFCTSocket
-from silent_ends import SECONDS, opened
 
+from tests.support.switch.instances import HostNamespace
+from tests.support.traffic.silent_ends import SECONDS, opened
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.packed import UNKNOWN
 from vswitchctl.model.conntrack import Connection, Ends

@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from instances import Ovs
-
-from tests.golden.test_pipeline_doc import DOCUMENT, SAMPLE, compiled, lines_of
-from tests.packets import frame
-from tests.reference import BROADCAST, Packet
+from tests.support.samples.pipeline_document import DOCUMENT, SAMPLE, compiled, lines_of
+from tests.support.simulation.reference import BROADCAST, Packet
+from tests.support.switch.instances import Ovs
+from tests.support.traffic.packets import frame
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.topology.load import load

@@ -13,7 +13,8 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from instances import HostNamespace, Ovs
+
+from tests.support.switch.instances import HostNamespace, Ovs
 
 KIND = 0x88B5
 """IEEE 802: for local experiments."""

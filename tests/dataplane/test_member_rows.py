@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.system.conftest import PATIENCE
+from tests.support.daemon.stack import PATIENCE
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.intent import PolicyChange

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from instances import Ovs
-
+from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.meter import OURS, meter_id
 from vswitchctl.pipeline import actions as act

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from instances import run, unique
-from netlink_host import NAMES, NETNS, Host, until
 
+from tests.support.switch.instances import run, unique
+from tests.support.switch.netlink_host import NAMES, NETNS, Host, until
 from vswitchctl.drivers.netlink import message
 
 

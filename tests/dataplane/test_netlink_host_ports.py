@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from netlink_host import Host, netlink_host
 
+from tests.support.switch.netlink_host import Host, netlink_host
 from vswitchctl.model.host_device import host_port, host_port_peer
 from vswitchctl.model.state import ROOT, HostPortSpec, NetlinkState, VethEnd, VethSpec
 

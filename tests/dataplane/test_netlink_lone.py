@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from instances import run
-from netlink_host import Host
+from tests.support.switch.instances import run
+from tests.support.switch.netlink_host import Host
 
 ROUTES = (
     ("10.1.0.1/32", "", "eth0"),

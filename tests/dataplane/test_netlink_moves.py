@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from instances import run, unique
-from netlink_host import NAMES, PATIENCE, Host
 
+from tests.support.switch.instances import run, unique
+from tests.support.switch.netlink_host import NAMES, PATIENCE, Host
 from vswitchctl.drivers.netlink import kernel, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.requests import GROUPS

@@ -8,12 +8,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from pathlib import Path
 
 import pytest
-from instances import run, unique
-from netlink_host import NAMES, NETNS, Host, until
 
+from tests.support.paths import ROOT
+from tests.support.switch.instances import run, unique
+from tests.support.switch.netlink_host import NAMES, NETNS, Host, until
 from vswitchctl.drivers.netlink import message
 from vswitchctl.model.plan import Change, Kind
 from vswitchctl.model.state import Owner, VethEnd, VethSpec
@@ -199,8 +199,8 @@ def test_removal_of_what_is_gone_is_no_failure(host: Host, web: str) -> None:
 
 CRASH = """
 import sys
-from netlink_host import Host, NETNS
-from instances import HostNamespace
+from tests.support.switch.netlink_host import Host, NETNS
+from tests.support.switch.instances import HostNamespace
 host = Host(HostNamespace(sys.argv[1]))
 host.topology = sys.argv[2]
 names = sys.argv[3].split(",")
@@ -220,8 +220,7 @@ while True:
 
 def test_killed_at_any_moment_the_next_run_makes_it_whole(host: Host) -> None:
     names = [unique(NAMES) for _ in range(6)]
-    here = Path(__file__).parent
-    env = {**os.environ, "PYTHONPATH": f"{here.parents[1]}:{here}"}
+    env = {**os.environ, "PYTHONPATH": str(ROOT)}
     for attempt in range(25):
         process = subprocess.Popen(
             [sys.executable, "-c", CRASH, host.host.name, host.topology, ",".join(names)],

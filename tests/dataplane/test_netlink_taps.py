@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from netlink_host import Host, netlink_host
 
+from tests.support.switch.netlink_host import Host, netlink_host
 from vswitchctl.model.state import TapSpec
 
 

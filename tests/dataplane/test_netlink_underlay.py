@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from netlink_host import NO_OVS, Host, netlink_host, until
 
+from tests.support.switch.netlink_host import NO_OVS, Host, netlink_host, until
 from vswitchctl.compiler.underlay import underlay_bridge
 from vswitchctl.model.plan import Change
 from vswitchctl.model.state import NetlinkState, OvsState, RouteSpec, UnderlaySpec

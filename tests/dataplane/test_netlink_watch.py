@@ -10,9 +10,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from instances import run, unique
-from netlink_host import NAMES, NETNS, PATIENCE, Host, netlink_host, until
 
+from tests.support.switch.instances import run, unique
+from tests.support.switch.netlink_host import NAMES, NETNS, PATIENCE, Host, netlink_host, until
 from vswitchctl.drivers.netlink import channel
 
 

@@ -10,10 +10,10 @@ from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
-from instances import Ovs
 
-from tests.packets import CAPTURES, captured, checksum, frame
-from tests.reference import BROADCAST, Packet
+from tests.support.simulation.reference import BROADCAST, Packet
+from tests.support.switch.instances import Ovs
+from tests.support.traffic.packets import CAPTURES, captured, checksum, frame
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.openflow import OpenFlowDriver

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from instances import Ovs
-
+from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.flow import Flow, FlowTable
 from vswitchctl.pipeline import actions as act

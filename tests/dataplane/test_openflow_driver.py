@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from instances import Ovs
 
+from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver, program
 from vswitchctl.drivers.openflow.dump_portions import PORTION
 from vswitchctl.drivers.openflow.wire import HEADER, Bundle, MessageType, bundle_control

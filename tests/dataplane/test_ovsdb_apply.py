@@ -10,9 +10,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from instances import SCHEMA_DIR, HostNamespace, Ovs, database, run
-from ovs_changes import WatchedDriver, add, bridge, change, port, remove, remove_all
 
+from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, database, run
+from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, change, port, remove, remove_all
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.state import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.reconcile.plan import difference

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from instances import SCHEMA_DIR, HostNamespace, Ovs, run
 from ovs.db.types import Type
-from ovs_changes import WatchedDriver, add, bridge, port
 
+from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, run
+from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, port
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.replica import SCHEMA
 from vswitchctl.errors import Unreachable

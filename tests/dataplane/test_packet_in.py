@@ -8,11 +8,11 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 
 import pytest
-from instances import Ovs
 
 from openflow_apps.icmp_arp_tcp_replies import reject
-from tests.packets import frame
-from tests.reference import Packet
+from tests.support.simulation.reference import Packet
+from tests.support.switch.instances import Ovs
+from tests.support.traffic.packets import frame
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.packets import BURST, RATE
 from vswitchctl.model.flow import FlowTable

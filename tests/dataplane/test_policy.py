@@ -13,13 +13,13 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
-import simulated_switches
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
-from simulated_switches import BRIDGES, Switches
 
-from tests.policies import VIRTUAL, changed, document, next_mac, packet
-from tests.reference import ECHO, Packet, Reference, answer, error
+from tests.support.simulation.policies import VIRTUAL, changed, document, next_mac, packet
+from tests.support.simulation.reference import ECHO, Packet, Reference, answer, error
+from tests.support.switch import simulated_switches
+from tests.support.switch.simulated_switches import BRIDGES, Switches
 from vswitchctl.model.flow import cookie as flow_cookie
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology

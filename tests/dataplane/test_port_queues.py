@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
-from instances import HostNamespace, Ovs
-from ovs_changes import WatchedDriver, add, change, port, remove
 
+from tests.support.switch.instances import HostNamespace, Ovs
+from tests.support.switch.ovs_changes import WatchedDriver, add, change, port, remove
 from vswitchctl.drivers.ovsdb.select import select
 from vswitchctl.model.queue import Guarantee, QueuesSpec
 from vswitchctl.model.state import Owner, PortKey

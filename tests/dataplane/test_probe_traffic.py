@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from instances import HostNamespace, run
-from test_probe import Lan
 
+from tests.support.switch.instances import HostNamespace, run
+from tests.support.traffic.linux_lan import Lan
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 from vswitchctl.topology.traffic import TCP, UDP, Traffic, kinds_of_traffic

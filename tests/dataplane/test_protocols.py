@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from simulated_switches import Switches
 
-from tests.packets import AUTHENTICATED
-from tests.reference import Packet
+from tests.support.simulation.reference import Packet
+from tests.support.switch.simulated_switches import Switches
+from tests.support.traffic.packets import AUTHENTICATED
 from vswitchctl.model.topology import Topology
 
 SERVER, CLIENT = "red0:eth0", "red1:eth0"

@@ -6,8 +6,8 @@ import queue
 from collections.abc import Callable, Iterator
 
 import pytest
-from instances import Ovs
 
+from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.reconcile.flow_replica import FlowReplica

@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from instances import Ovs
 
-from tests.packets import frame
-from tests.reference import BROADCAST, Packet
+from tests.support.simulation.reference import BROADCAST, Packet
+from tests.support.switch.instances import Ovs
+from tests.support.traffic.packets import frame
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.openflow import OpenFlowDriver

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from intent_server import IntentServer
 
+from tests.support.database.intent_server import IntentServer
 from vswitchctl.errors import NotFound
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import WholeIntent

@@ -9,9 +9,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from instances import run
-from intent_server import IntentServer
 
+from tests.support.database.intent_server import IntentServer
+from tests.support.switch.instances import run
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.errors import Conflict, NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase

@@ -7,9 +7,9 @@ import socket
 from collections.abc import Callable, Iterator
 
 import pytest
-from instances import HostNamespace, Ovs
-from silent_ends import Stream, opened
 
+from tests.support.switch.instances import HostNamespace, Ovs
+from tests.support.traffic.silent_ends import Stream, opened
 from vswitchctl.drivers.conntrack.select import missing, select_transferable
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver

@@ -3,57 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from operator import itemgetter
 from pathlib import Path
 
-import yaml
-
-import vswitchctl.pipeline
-from tests.compiled import allocated
-from vswitchctl.compiler.compile import compile_topology
+from tests.support.samples.pipeline_document import DOCUMENT, SAMPLE, compiled, lines_of
 from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.underlay import underlay_bridge
-from vswitchctl.model.flow import Flow, FlowKey, FlowValue, priority, table_id
-from vswitchctl.model.state import DesiredState, Facts, Owner
+from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import Switch
-from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import REGISTERS
 from vswitchctl.pipeline.tables import ARP_ND, BOND, BY_ID, LAN_FROM, LAN_TO, TABLES, UNDERLAY
-from vswitchctl.topology.lan_gateways import mark
 
-DOCUMENT = Path(vswitchctl.pipeline.__file__).with_name("PIPELINE.md")
-SAMPLE = Path(__file__).with_name("pipeline") / "sample.yaml"
 HOSTS, LAN, SERVICE, NAT = (SAMPLE.with_name(f"{name}.yaml") for name in ("hosts", "lan", "service", "nat"))
 NAT_TABLES = frozenset(table.id for table in TABLES if table.name.startswith("nat_"))
 UNDERLAY_BRIDGE = underlay_bridge("eth1")
-
-
-def compiled(sample: Path, host: str = "", carried: frozenset[int] = frozenset()) -> DesiredState:
-    """The sample with ports of the numbers that the document says. carried: as in `Facts`."""
-    topology = Topology.model_validate(yaml.safe_load(sample.read_text()))
-    stored = allocated(topology)
-    ports = sorted(compile_topology(stored, Facts(host=host), load_apps()).ovs.ports)
-    others = frozenset(mark(topology.name, node) for node in topology.nodes)
-    facts = Facts(
-        {key: number for number, key in enumerate(ports, 1)},
-        host=host,
-        carried=carried,
-        heard=dict.fromkeys(ports, others),
-    )
-    return compile_topology(stored, facts, load_apps())
-
-
-def lines_of(flows: Iterable[tuple[FlowKey, FlowValue]]) -> list[tuple[int, str]]:
-    """(table, line) of each flow, in table and priority order."""
-    lines = []
-    for key, value in sorted(flows, key=lambda item: (table_id(item[0]), -priority(item[0]), item[0])):
-        said = describe(Flow(key, value))
-        match = f",{said.match_text}" if said.match_text else ""
-        lines.append((table_id(key), f"priority={said.priority}{match} actions={said.actions_text}"))
-    return lines
 
 
 def flows_of(

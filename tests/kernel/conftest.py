@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import forked
-from tests.system.conftest import Stack, as_before, destroy_all, running
+from tests.support.daemon import forked
+from tests.support.daemon.stack import Stack, as_before, destroy_all, running
 
 forked.import_beside()  # in an emulated machine it takes a minute
 

@@ -10,7 +10,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from tests.system.conftest import Stack, run, until_pinged
+from tests.support.daemon.stack import Stack, run, until_pinged
 
 pytestmark = pytest.mark.zones
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import Stack, until, until_pinged
-from tests.system.rack_switch import OUTSIDE, rack_switch
-from tests.system.test_bonds import DEVICES, LAG, bonded, members, pull
+from tests.support.daemon.stack import Stack, until, until_pinged
+from tests.support.scenarios.bonds import DEVICES, LAG, bonded, members, pull
+from tests.support.switch.rack_switch import OUTSIDE, rack_switch
 
 
 @pytest.mark.parametrize(("mode", "there"), [("balance-tcp", LAG), ("active-backup", ())])

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.system.conftest import Stack, run, until
-from tests.system.test_acl import WEB, apply_lan, ask, process, server, zones_of
-from tests.system.test_reject import example
+from tests.support.daemon.stack import Stack, run, until
+from tests.support.scenarios.acl import WEB, apply_lan, ask, process, server, zones_of
+from tests.support.scenarios.reject import example
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.select import select_transferable
 from vswitchctl.time_scale import scaled

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.system.conftest import Stack, run
+from tests.support.daemon.stack import Stack, run
 
 TWO = """
 name: two

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import Stack, run, until
+from tests.support.daemon.stack import Stack, run, until
 
 FILE = """
 name: rates

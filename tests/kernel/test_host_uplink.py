@@ -11,8 +11,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.system.conftest import Stack, run, until
-from tests.system.test_learning import outsider, reaches
+from tests.support.daemon.stack import Stack, run, until
+from tests.support.scenarios.outsiders import outsider, reaches
 from vswitchctl.time_scale import scaled
 
 FILE = """

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from tests.multihost.labs import Lab
-from tests.rest import rest
-from tests.system.conftest import TOPOLOGIES, until
+from tests.support.api.rest import rest
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
+from tests.support.paths import TOPOLOGIES
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 

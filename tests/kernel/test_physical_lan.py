@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import Stack, run, until, until_addressed, until_pinged
+from tests.support.daemon.stack import Stack, run, until, until_addressed, until_pinged
 from vswitchctl.topology.load import load
 
 TOPOLOGY = """

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from tests.policies import document
-from tests.property.test_implied_reach import reaches
-from tests.system.conftest import Stack
+from tests.support.daemon.stack import Stack
+from tests.support.simulation.implied_reach import reaches
+from tests.support.simulation.policies import document
 from vswitchctl.cli.common.client import Client
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.state import Facts

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
-from tests.system.conftest import ROOT, Stack
+from tests.support.daemon.stack import Stack
+from tests.support.paths import ROOT
 from vswitchctl.time_scale import scaled
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.external_app import SET_ND, install
-from tests.system.conftest import Stack
+from tests.support.daemon.external_app import SET_ND, install
+from tests.support.daemon.stack import Stack
 
 ODD = "name: odd\nnodes:\n  odd-one: {kind: bridge}\n"
 

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.pings import unanswered
-from tests.system.conftest import Stack, pings, run, until, until_addressed
-from tests.system.test_path_mtu import DESK, GATEWAY, VERSIONS, learns_path_mtu
+from tests.support.daemon.stack import Stack, pings, run, until, until_addressed
+from tests.support.scenarios.path_mtu import DESK, GATEWAY, VERSIONS, learns_path_mtu
+from tests.support.traffic.pings import unanswered
 
 TOPOLOGY = """
 name: site

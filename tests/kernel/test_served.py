@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.system.conftest import Stack, run, until, until_addressed
-from tests.system.test_dhcp import answer, leased
+from tests.support.daemon.stack import Stack, run, until, until_addressed
+from tests.support.scenarios.dhcp import answer, leased
 
 TOPOLOGY = """
 name: served

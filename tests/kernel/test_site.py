@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from tests.multihost.labs import Lab
-from tests.multihost.site import Site
-from tests.system.conftest import TOPOLOGIES, Stack, run, until
+from tests.support.daemon.stack import Stack, run, until
+from tests.support.lab.labs import Lab
+from tests.support.lab.site import Site
+from tests.support.paths import TOPOLOGIES
 from vswitchctl.time_scale import scaled
 
 PAIRS = {

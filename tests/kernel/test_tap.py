@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import contextlib
 
-from instances import open_vswitch
-from netlink_host import netlink_host
-
+from tests.support.switch.instances import open_vswitch
+from tests.support.switch.netlink_host import netlink_host
 from vswitchctl.model.state import TapSpec
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.system.conftest import Stack, ping, pings
-from tests.system.test_nat import BLUE1, FAR, RED1, RED2, asks, server, translated
+from tests.support.daemon.stack import Stack, ping, pings
+from tests.support.scenarios.nat import BLUE1, FAR, RED1, RED2, asks, server, translated
 
 pytestmark = pytest.mark.zones
 __all__ = ["translated"]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import Stack, run, until
+from tests.support.daemon.stack import Stack, run, until
 
 ADDRESS = "192.0.2.1/24"
 

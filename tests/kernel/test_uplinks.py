@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.system.conftest import Stack, run
-from tests.system.test_host_in_network import SITE
-from tests.system.test_learning import outsider
+from tests.support.daemon.stack import Stack, run
+from tests.support.scenarios.host_in_network import SITE
+from tests.support.scenarios.outsiders import outsider
 
 
 def test_an_address_that_an_uplink_gets_later_is_found(stack: Stack, tmp_path: Path) -> None:

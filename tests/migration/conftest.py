@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.migration.guests import GuestLab
+from tests.support.migration.guests import GuestLab
 
 TOPOLOGY = Path(__file__).with_name("hosts.yaml")
 

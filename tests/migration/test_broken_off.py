@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.migration.guests import OTHER, GuestLab
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.migration.guests import OTHER, GuestLab
 
 pytestmark = pytest.mark.usefixtures("at_home")
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import product
 
-from tests.migration.guests import HYPERVISORS, GuestLab
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.migration.guests import HYPERVISORS, GuestLab
 
 TALK = """
 import socket, sys

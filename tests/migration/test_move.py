@@ -2,17 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
-from tests.migration.guests import GuestLab
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.migration.guests import GuestLab
+from tests.support.migration.records import recorded
 from vswitchctl.model.migrations import MigrationView, Outcome, Step
-
-
-def recorded(hosts: GuestLab) -> list[MigrationView]:
-    """What a host that has no part in it tells, the latest first."""
-    found = json.loads(hosts.run("hv3", "vswitchctl", "migrations", "--json"))
-    return [MigrationView.model_validate(one) for one in found]
 
 
 def steps(migration: MigrationView) -> set[Step]:

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-import yaml
 
-from tests.migration.guests import OTHER, GuestLab
-from tests.migration.test_move import recorded
-from tests.multihost.site import Site
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.lab.site import Site
+from tests.support.migration.guests import OTHER, GuestLab
+from tests.support.migration.physical_lan import over_the_lan
+from tests.support.migration.records import recorded
 
 pytestmark = [pytest.mark.alone, pytest.mark.usefixtures("at_home")]
 
@@ -32,15 +32,6 @@ class Silence(NamedTuple):
     @property
     def added(self) -> float:
         return self.whole - self.pause
-
-
-def over_the_lan(hosts: GuestLab) -> str:
-    """The topology with `web` on the physical LAN, and no overlay."""
-    document = yaml.safe_load(hosts.file.read_text())
-    del document["nodes"]["fabric"], document["networks"]["spare"]
-    document["nodes"]["rack"]["trunk"] = {"web": 101}
-    document["links"] = [link for link in document["links"] if "fabric" not in link["ends"]]
-    return yaml.safe_dump(document)
 
 
 def silence(hosts: GuestLab) -> Silence:

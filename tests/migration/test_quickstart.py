@@ -9,7 +9,8 @@ from collections import Counter
 
 import pytest
 
-from tests.system.conftest import ROOT, machine, until
+from tests.support.daemon.stack import machine, until
+from tests.support.paths import ROOT
 
 SECONDS = 600
 FAR = 2

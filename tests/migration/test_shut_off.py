@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.migration.guests import GuestLab
-from tests.vm.domain import Nic, domain
+from tests.support.migration.guests import GuestLab
+from tests.support.vms.domain import Nic, domain
 
 TPM = "<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>"
 IMAGE = "/var/lib/libvirt/images/cold.img"

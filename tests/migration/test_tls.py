@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from tests.migration.guests import HYPERVISORS, GuestLab
+from tests.support.migration.guests import HYPERVISORS, GuestLab
 
 pytestmark = pytest.mark.usefixtures("at_home")
 

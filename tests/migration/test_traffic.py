@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.migration.guests import OTHER, GuestLab
-from tests.migration.lifecycle import COMES, when
-from tests.migration.test_move import recorded
-from tests.migration.traffic import Peer, Stream, console, generate, open_streams, peer, streams
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.migration.guests import OTHER, GuestLab
+from tests.support.migration.lifecycle import COMES, when
+from tests.support.migration.records import recorded
+from tests.support.migration.traffic import Peer, Stream, console, generate, open_streams, peer, streams
 
 pytestmark = [pytest.mark.alone, pytest.mark.usefixtures("at_home")]
 

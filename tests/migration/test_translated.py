@@ -11,11 +11,12 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.migration.guests import OTHER, GuestLab
-from tests.migration.test_physical_lan import over_the_lan
-from tests.migration.traffic import console
-from tests.multihost.site import Site
-from tests.system.conftest import ROOT, until
+from tests.support.daemon.stack import until
+from tests.support.lab.site import Site
+from tests.support.migration.guests import OTHER, GuestLab
+from tests.support.migration.physical_lan import over_the_lan
+from tests.support.migration.traffic import console
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.usefixtures("at_home")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 
-from tests.migration.guests import GuestLab
-from tests.migration.test_move import recorded
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.migration.guests import GuestLab
+from tests.support.migration.records import recorded
 from vswitchctl.model.migrations import Outcome
 
 

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.multihost.labs import Lab
-from tests.multihost.segment import Host, three_hosts
-from tests.system.conftest import TOPOLOGIES, destroy_all, until
+from tests.support.daemon.stack import destroy_all, until
+from tests.support.lab.labs import Lab
+from tests.support.lab.segment import Host, three_hosts
+from tests.support.paths import TOPOLOGIES
 
 
 @pytest.fixture(scope="session")

@@ -3,29 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
-from tests.multihost.labs import Lab
-from tests.pings import unanswered
-from tests.system.conftest import PATIENCE, until
-
-INTERVAL = 0.01
-
-
-@contextmanager
-def no_packet_lost(lab: Lab, host: str, source: str, to: str) -> Iterator[None]:
-    """A probe every 10 ms, there and back, all the while."""
-    ping = ("ping", "-i", str(INTERVAL), to)
-    with lab.process(host, "ip", "netns", "exec", source, *ping) as sending:
-        try:
-            yield
-        finally:
-            lab.run(host, "pkill", "-INT", "-f", " ".join(ping))
-            told, _ = sending.communicate(timeout=PATIENCE)
-    assert told.count(" ttl=") > 100, told
-    assert not unanswered(told), told[-500:]
+from tests.support.daemon.stack import until
+from tests.support.lab.faults import changed, no_packet_lost
+from tests.support.lab.labs import Lab
 
 
 def leader(lab: Lab) -> str:
@@ -35,12 +17,6 @@ def leader(lab: Lab) -> str:
         for host in lab.status()["hosts"]
     }
     return next(host for host, role in members.items() if role == "leader")
-
-
-def changed(lab: Lab, file: Path, address: str) -> Path:
-    """The lab's topology, where red-2 has another address."""
-    file.write_text(lab.file.read_text().replace("10.30.1.12/24", address))
-    return file
 
 
 def test_database_host_and_daemon_fail_and_nobody_else_notices(healed: Lab, tmp_path: Path) -> None:

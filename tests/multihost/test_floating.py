@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.multihost.segment import HOSTS, Host
-from tests.multihost.test_tunnels import apply
-from tests.system.conftest import until_pinged
-from tests.system.test_floating_addresses import FLOATING, TOPOLOGY, holding, reaches_soon
+from tests.support.daemon.stack import until_pinged
+from tests.support.lab.segment import HOSTS, Host
+from tests.support.lab.tunnels import apply
+from tests.support.scenarios.virtual_ips import FLOATING, TOPOLOGY, holding, reaches_soon
 
 
 def on_hosts(spine: bool) -> str:

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests import frames
-from tests.multihost.segment import Host, inside
-from tests.multihost.test_tunnels import apply, topology
+from tests.support.lab.segment import Host, inside
+from tests.support.lab.tunnels import apply, topology
+from tests.support.traffic import frames
 
 VNI, UDP = 77, 17
 

@@ -17,9 +17,11 @@ from typing import Any
 import pytest
 import yaml
 
-from tests import documents
-from tests.multihost.labs import LABS, Lab
-from tests.system.conftest import TOPOLOGIES, machine, run, until
+from tests.support import documents
+from tests.support.daemon.stack import machine, run, until
+from tests.support.lab.labs import LABS, Lab
+from tests.support.lab.traces import bridges, trace
+from tests.support.paths import TOPOLOGIES
 from vswitchctl.lab.boot import OWN
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import split_end
@@ -95,16 +97,6 @@ def test_each_address_is_that_of_the_own_tenant_s_end(lab: Lab) -> None:
             found[end, address] = neighbour[0]["lladdr"] if answered else None
     assert found == expected
     assert None in expected.values() and len(set(expected.values())) == len(ends) + 1
-
-
-def trace(lab: Lab, host: str, *arguments: str) -> dict[str, Any]:
-    """As a daemon tells it, whichever host the packet is on."""
-    view: dict[str, Any] = json.loads(lab.on(host, "vswitchctl", "trace", *arguments, "--json").stdout)
-    return view
-
-
-def bridges(way: dict[str, Any]) -> list[str]:
-    return list(dict.fromkeys(hop["bridge"] for hop in way["hops"]))
 
 
 @contextlib.contextmanager

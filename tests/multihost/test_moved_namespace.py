@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.multihost.labs import Lab
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
 
 RED = "red-2: {kind: namespace, tenant: red, "
 

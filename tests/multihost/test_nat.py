@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.multihost import lines
-from tests.multihost.labs import Lab
-from tests.multihost.site import Site
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
+from tests.support.lab.site import Site
+from tests.support.traffic import line_stream as lines
 from vswitchctl.topology.load import load
 from vswitchctl.topology.nat_hosts import shared_routers
 

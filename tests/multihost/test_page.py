@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
-from tests.multihost.labs import Lab
-from tests.multihost.test_lab import bridges, trace
-from tests.rest import rest
-from tests.system.conftest import until
+from tests.support.api.rest import rest
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
+from tests.support.lab.traces import bridges, trace
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 

@@ -17,11 +17,12 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.multihost import broadcasts
-from tests.multihost.labs import Lab
-from tests.multihost.site import SWITCH, Site
-from tests.pings import unanswered
-from tests.system.conftest import PATIENCE, TOPOLOGIES, until
+from tests.support.daemon.stack import PATIENCE, until
+from tests.support.lab.labs import Lab
+from tests.support.lab.site import SWITCH, Site
+from tests.support.paths import TOPOLOGIES
+from tests.support.traffic import broadcasts
+from tests.support.traffic.pings import unanswered
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.time_scale import scaled

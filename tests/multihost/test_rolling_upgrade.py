@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.multihost.labs import Lab
-from tests.system.conftest import ROOT, TOPOLOGIES, until
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
+from tests.support.paths import ROOT, TOPOLOGIES
 
 RELEASE = "2fbbe77"
 HOSTS = ("hv1", "hv2", "hv3")

@@ -8,8 +8,8 @@ from typing import Any
 
 import yaml
 
-from tests.multihost.labs import Lab
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
 
 
 def shown(lab: Lab, *what: str) -> Any:

@@ -7,9 +7,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.multihost.segment import Host, inside
-from tests.multihost.test_tunnels import apply, topology
-from tests.system.conftest import run, until
+from tests.support.daemon.stack import run, until
+from tests.support.lab.segment import Host, inside
+from tests.support.lab.tunnels import apply, topology
 
 
 def apart(names: tuple[str, str], are: bool) -> None:

@@ -7,9 +7,9 @@ import re
 from pathlib import Path
 from typing import Any
 
-from tests.multihost.labs import Lab
-from tests.multihost.test_faults import changed, no_packet_lost
-from tests.system.conftest import until
+from tests.support.daemon.stack import until
+from tests.support.lab.faults import changed, no_packet_lost
+from tests.support.lab.labs import Lab
 
 
 def hosts(lab: Lab, asked: str) -> dict[str, dict[str, Any]]:

@@ -2,43 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from ipaddress import IPv4Address, IPv6Address, ip_interface
+from ipaddress import ip_interface
 from itertools import permutations
 
 import networkx as nx
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.simulation import BROADCAST, Fabric, Frame
-from tests.strategies import topologies
+from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
+from tests.support.simulation.forwarding import arp_request, attachments, endpoints_of, members, solicitation
+from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Bridge, Topology, Uplink
-from vswitchctl.topology.graph import pair, segment, wires
+from vswitchctl.topology.graph import pair
 
 SLOW = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
-
-
-def attachments(topology: Topology, network: str) -> Mapping[str, str]:
-    """End -> switch, for every linked endpoint and uplink of the network."""
-    return wires(topology).attached.get(network, {})
-
-
-def members(topology: Topology) -> dict[str, list[frozenset[str]]]:
-    """Network -> the sets of ends that links join."""
-    found: dict[str, list[frozenset[str]]] = {}
-    for network in topology.networks:
-        attached = attachments(topology, network)
-        graph = segment(topology, network)
-        found[network] = [
-            frozenset(end for end, switch in attached.items() if switch in component)
-            for component in nx.connected_components(graph)
-        ]
-    return found
-
-
-def endpoints_of(topology: Topology, network: str) -> list[str]:
-    attached = attachments(topology, network)
-    return [end for end in attached if not isinstance(topology.nodes[end.partition(":")[0]], Uplink)]
 
 
 @SLOW
@@ -115,20 +92,6 @@ def test_there_is_a_way_around_tunnels_that_fail(topology: Topology, data: st.Da
                 continue
             got = fabric.send(end, Frame(topology.endpoint_mac(end), BROADCAST))
             assert got == {other: 1 for other in attached if other != end}
-
-
-def arp_request(mac: str, spa: str, tpa: str) -> Frame:
-    fields = {"eth_type": 0x0806, "arp_op": 1, "arp_sha": int(mac.replace(":", ""), 16)}
-    fields |= {"arp_spa": int(IPv4Address(spa)), "arp_tpa": int(IPv4Address(tpa))}
-    return Frame(mac, BROADCAST, fields=tuple(fields.items()))
-
-
-def solicitation(mac: str, source: str, target: str) -> Frame:
-    fields = {"eth_type": 0x86DD, "ip_proto": 58, "icmpv6_type": 135, "icmpv6_code": 0}
-    fields |= {"ipv6_src": int(IPv6Address(source)), "ipv6_nd_target": int(IPv6Address(target))}
-    return Frame(
-        mac, "33:33:ff:00:00:00", fields=(*fields.items(), ("ipv6_nd_sll", int(mac.replace(":", ""), 16)))
-    )
 
 
 def addresses_of(topology: Topology, end: str) -> list[tuple[str, int]]:

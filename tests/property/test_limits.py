@@ -6,10 +6,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from openflow_apps.qos import PACKETS_TO, RATE_TO
-from tests.compiled import allocated, compiled_with_ports
-from tests.property.test_forwarding import endpoints_of, members
-from tests.simulation import BROADCAST, Fabric, Frame
-from tests.strategies import topologies
+from tests.support.simulation.compiled import allocated, compiled_with_ports
+from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
+from tests.support.simulation.forwarding import endpoints_of, members
+from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.rate_limits import limits_what_comes_in
 from vswitchctl.intent.allocation import allocate_meters
 from vswitchctl.model.meter import OURS, SLOTS

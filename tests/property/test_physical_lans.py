@@ -10,9 +10,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.strategies import DrawFn
 
-from tests.physical_switch import SiteFabric
-from tests.simulation import BROADCAST, Frame
-from tests.strategies import topologies
+from tests.support.simulation.flow_tables import BROADCAST, Frame
+from tests.support.simulation.physical_switch import SiteFabric
+from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Bridge, Topology, Uplink
 from vswitchctl.topology.graph import pair, segment, wires
 from vswitchctl.topology.physical_lans import is_lan

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
-from ipaddress import ip_address, ip_interface, ip_network
+from ipaddress import ip_address, ip_interface
 from itertools import product
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.property.test_forwarding import arp_request, attachments, solicitation
-from tests.reachability import routed_pairs
-from tests.simulation import BROADCAST, Fabric, Frame
-from tests.strategies import topologies
+from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
+from tests.support.simulation.forwarding import arp_request, attachments, solicitation
+from tests.support.simulation.routing import owner, read, router_with
+from tests.support.simulation.strategies import topologies
+from tests.support.traffic.reachability import routed_pairs
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
 from vswitchctl.topology.validate import validate
 
@@ -44,56 +45,6 @@ def packet(src_mac: str, dst_mac: str, src: str, dst: str, ttl: int = TTL, **mor
     fields = {"eth_type": 0x0800 if version == 4 else 0x86DD, "nw_ttl": ttl, "ip_proto": 17, **more}
     fields |= {names[0]: int(ip_address(src)), names[1]: int(ip_address(dst))}
     return Frame(src_mac, dst_mac, fields=tuple(fields.items()))
-
-
-def router_with(topology: Topology, network: str) -> str | None:
-    return next((name for name, router in topology.routers.items() if network in router.networks), None)
-
-
-def gatewayed(topology: Topology, network: str) -> list[str]:
-    """The subnets of a network that have a gateway."""
-    spec = topology.networks[network]
-    return [s for s in spec.subnets if any(ip_address(g) in ip_network(s) for g in spec.gateway)]
-
-
-def owner(topology: Topology, network: str, address: str) -> str | None:
-    """The linked endpoint with the address, or the uplink behind which a route has its next hop."""
-    linked = attachments(topology, network)
-    for end in linked:
-        interface = topology.interface(end)
-        if interface and any(ip_interface(text).ip == ip_address(address) for text in interface.ip):
-            return end
-    hops = {
-        r.via for router in topology.routers.values() if network in router.networks for r in router.routes
-    }
-    if address in hops:
-        return next((end for end in linked if isinstance(topology.nodes.get(end), Uplink)), None)
-    return None
-
-
-def read(topology: Topology, network: str, dst: str) -> tuple[str, str] | None:
-    """(receiver, its network) of a packet that was sent to the network's gateway: the file, read plainly."""
-    name, to = router_with(topology, network), ip_address(dst)
-    if name is None or not any(ip_network(s).version == to.version for s in gatewayed(topology, network)):
-        return None
-    if to.is_multicast or to.is_link_local or dst == "255.255.255.255":
-        return None
-    router = topology.routers[name]
-    ways = [(ip_network(s), dst, other) for other in router.networks for s in gatewayed(topology, other)]
-    for route in router.routes:
-        homes = (
-            n
-            for n in router.networks
-            for s in gatewayed(topology, n)
-            if ip_address(route.via) in ip_network(s)
-        )
-        ways.append((ip_network(route.to), route.via, next(homes)))
-    fitting = [way for way in ways if to in way[0]]
-    if not fitting or any(dst in topology.networks[n].gateway for n in router.networks):
-        return None
-    _, hop, onto = max(fitting, key=lambda way: way[0].prefixlen)
-    receiver = owner(topology, onto, hop)
-    return None if receiver is None else (receiver, onto)
 
 
 def senders(topology: Topology) -> Iterator[tuple[str, str, str, str]]:

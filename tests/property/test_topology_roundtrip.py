@@ -13,7 +13,7 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.strategies import topologies
+from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import (
     Document,

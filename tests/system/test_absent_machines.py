@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import frames
-from tests.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
-from tests.system.conftest import Stack, reused, until_addressed
-from tests.system.test_spoofing import NA, NS
+from tests.support.daemon.stack import Stack, reused, until_addressed
+from tests.support.traffic import frames
+from tests.support.traffic.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
+from tests.support.traffic.icmpv6_types import NA, NS
 
 stack = reused
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import subprocess
 import time
@@ -12,42 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.dataplane.instances import Ovs
-from tests.pings import unanswered
-from tests.system.conftest import PATIENCE, Stack, reused, run, until, until_pinged
-from tests.system.rack_switch import OUTSIDE, rack_switch
+from tests.support.daemon.stack import PATIENCE, Stack, reused, run, until, until_pinged
+from tests.support.scenarios.bonds import DEVICES, LAG, bonded, members, pull
+from tests.support.switch.instances import Ovs
+from tests.support.switch.rack_switch import OUTSIDE, rack_switch
+from tests.support.traffic.pings import unanswered
 
 stack = reused
 
-DEVICES = ("wan0", "wan1")
-LAG = ("lacp=active", "bond_mode=balance-tcp", "other_config:lacp-time=fast")
 MOST_LOST = 150
 """Packets of 10 ms when a member fails: ovs-vswitchd sees the carrier at once, but shares its cores."""
-
-
-def bonded(directory: Path, interface: object = DEVICES, **bond: str) -> Path:
-    file = directory / "bonded.yaml"
-    wan = {"kind": "uplink", "interface": interface, "network": "office"} | ({"bond": bond} if bond else {})
-    file.write_text(
-        f"""
-name: bonded
-tenants: {{red: {{}}}}
-networks: {{office: {{tenant: red, subnets: [10.9.0.0/24]}}}}
-nodes:
-  bo-a: {{kind: bridge}}
-  wan: {json.dumps(wan)}
-  desk: {{kind: namespace, tenant: red, interfaces: {{eth0: {{network: office, ip: 10.9.0.1/24}}}}}}
-links:
-  - {{ends: [wan, bo-a]}}
-  - {{ends: ["desk:eth0", bo-a]}}
-"""
-    )
-    return file
-
-
-def members(stack: Stack) -> str:
-    """What `show ports` says of the bond."""
-    return next((port["members"] for port in stack.get("/ports") if port["type"] == "bond"), "")
 
 
 @contextmanager
@@ -74,10 +47,6 @@ def moves(switch: Ovs) -> int:
 def findings(stack: Stack) -> list[dict[str, str]]:
     """What `doctor` says of bonds that are not in order."""
     return [one for one in stack.get("/doctor") if one["check"] == "bonds" and one["level"] != "ok"]
-
-
-def pull(switch: Ovs, device: str) -> None:
-    switch.host.run("ip", "link", "set", f"p-{device}", "down")
 
 
 @pytest.mark.alone

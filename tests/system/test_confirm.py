@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.system.conftest import Stack, until
+from tests.support.daemon.stack import Stack, until
 from vswitchctl.time_scale import scaled
 
 SOON = str(int(scaled(8)))

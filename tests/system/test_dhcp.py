@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import Stack, kill, run, until, until_addressed
+from tests.support.daemon.stack import Stack, kill, run, until, until_addressed
+from tests.support.scenarios.dhcp import answer, leased, script
 
 TWO_TENANTS = """
 name: two
@@ -61,26 +62,6 @@ def two(shared: Stack, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     shared.apply(file)
     until_addressed("red1", "blue1", *(path.name for path in SERVICES.iterdir() if path.is_dir()))
     return shared
-
-
-def script(directory: Path) -> tuple[Path, Path]:
-    """What clients call with a lease in its environment, and the file where it writes that down."""
-    program, said = directory / "lease", directory / "said"
-    program.write_text(f'#!/bin/sh\n{{ echo "event=$1$reason"; env; }} >>{said}\n')
-    program.chmod(0o755)
-    said.touch()
-    return program, said
-
-
-def leased(namespace: str, directory: Path) -> dict[str, str]:
-    program, said = script(directory)
-    options = ("-n", "-q", "-t", "60", "-T", "1", "-O", "mtu", "-O", "search", "-O", "staticroutes")
-    run("ip", "netns", "exec", namespace, "busybox", "udhcpc", "-i", "eth0", *options, "-s", str(program))
-    return dict(re.findall(r"^(\w+)=(.*)$", said.read_text().partition("event=bound")[2], re.M))
-
-
-def answer(namespace: str, name: str, server: str) -> str:
-    return run("ip", "netns", "exec", namespace, "busybox", "nslookup", name, server, check=False)
 
 
 def test_a_lease_has_all_that_a_machine_needs_under_the_strictest_acl(two: Stack, tmp_path: Path) -> None:

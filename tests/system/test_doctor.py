@@ -6,10 +6,10 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests import documents
-from tests.system.conftest import Stack, run, until
-from tests.system.servers import crash, crash_and_return
-from tests.system.test_acl import apply_lan, example
+from tests.support import documents
+from tests.support.daemon.servers import crash, crash_and_return
+from tests.support.daemon.stack import Stack, run, until
+from tests.support.scenarios.acl import apply_lan, example
 
 UPLINK = """
 name: out

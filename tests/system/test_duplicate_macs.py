@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests import frames
-from tests.system.conftest import Stack, reused, until
-from tests.system.test_learning import inside, outsider, reaches
+from tests.support.daemon.stack import Stack, reused, until
+from tests.support.scenarios.outsiders import inside, outsider, reaches
+from tests.support.traffic import frames
 
 stack = reused
 

@@ -13,13 +13,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
-from tests import documents
-from tests.system.conftest import ROOT, Stack, ping, run, until
-from tests.system.lines import Lines
-from tests.system.test_bonds import DEVICES, bonded
-from tests.system.test_reject import told
+from tests.support import documents
+from tests.support.api.metrics import Scrape
+from tests.support.daemon.stack import Stack, ping, run, until
+from tests.support.paths import ROOT
+from tests.support.printed_lines import Lines
+from tests.support.scenarios.bonds import DEVICES, bonded
+from tests.support.scenarios.reject import told
 from vswitchctl.telemetry.metric_families import (
     DHCP_UP,
     FAMILIES,
@@ -169,27 +170,6 @@ def test_what_happens_is_told_as_it_happens(told: tuple[Stack, Path]) -> None:
     lines = [json.loads(line) for line in log.read_text().splitlines()[start:]]
     (about,) = [line for line in lines if "not as declared" in line["message"]]
     assert (about["level"], about["topology"], about["entity"]) == ("INFO", "web-told", "nodes/br-a")
-
-
-class Scrape:
-    """One answer of /metrics, as Prometheus reads it."""
-
-    def __init__(self, stack: Stack) -> None:
-        with stack.http() as http:
-            text = http.get("http://vswitchctl/metrics").raise_for_status().text
-        self.families = {family.name: family for family in text_string_to_metric_families(text)}
-        self.names = {sample.name for family in self.families.values() for sample in family.samples}
-
-    def __call__(self, name: str, **labels: str) -> float:
-        """The sum over the series that have these labels; there must be one."""
-        family = self.families[name.removesuffix("_total")]
-        found = [
-            sample.value
-            for sample in family.samples
-            if sample.name == name and labels.items() <= sample.labels.items()
-        ]
-        assert found, (name, labels)
-        return sum(found)
 
 
 def tokens(stack: Stack, bridge: str, port: str) -> tuple[int, ...]:

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.probe import probe
-from tests.reachability import difference, expected_pairs
-from tests.system.conftest import TOPOLOGIES, Stack, machine, reused, run, until
+from tests.support.daemon.stack import Stack, machine, reused, run, until
+from tests.support.paths import TOPOLOGIES
+from tests.support.traffic.probe import probe
+from tests.support.traffic.reachability import difference, expected_pairs
 from vswitchctl.topology.load import load
 
 stack = reused

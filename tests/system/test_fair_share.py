@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.system.conftest import Stack, kill, reused, run, until
-from tests.system.test_acl import inside, pings
+from tests.support.daemon.appctl import appctl
+from tests.support.daemon.stack import Stack, kill, reused, run, until
+from tests.support.scenarios.acl import inside, pings
 
 stack = reused
 
@@ -35,11 +36,6 @@ for port in range(20000, 22000):
         sending.sendto(b"x", ("10.10.0.12", port))
 """
 TABLE = 1000
-
-
-def appctl(stack: Stack, *command: str) -> str:
-    pid = (stack.rundir / "ovs-vswitchd.pid").read_text().strip()
-    return run("ovs-appctl", "-t", str(stack.rundir / f"ovs-vswitchd.{pid}.ctl"), *command)
 
 
 def limits(stack: Stack) -> list[str]:

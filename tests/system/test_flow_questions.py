@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import TOPOLOGIES, Stack, reused, run, until
-from tests.system.test_acl import WEB, apply_lan, ask, example, pings, server
+from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.acl import WEB, apply_lan, ask, example, pings, server
 
 stack = reused
 

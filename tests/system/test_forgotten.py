@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import packets
-from tests.frames import heard_until, packet_socket
-from tests.reference import Packet
-from tests.system.conftest import Stack, kill, reused, run, until, until_addressed, until_pinged
-from tests.system.test_acl import process
+from tests.support.daemon.stack import Stack, kill, reused, run, until, until_addressed, until_pinged
+from tests.support.scenarios.acl import process
+from tests.support.simulation.reference import Packet
+from tests.support.traffic import packets
+from tests.support.traffic.frames import heard_until, packet_socket
 
 stack = reused
 

@@ -16,8 +16,8 @@ import httpx
 import pytest
 import yaml
 
-from tests.system.conftest import Stack
-from tests.system.test_acl import example
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.acl import example
 
 LINES_ONLY = [
     "GET /api/v1/operations/{operation_id}/events within operations",

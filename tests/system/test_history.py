@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.system.conftest import Stack, until
-from tests.system.test_acl import SILENCE, apply_lan, example, pings
+from tests.support.daemon.stack import Stack, until
+from tests.support.scenarios.acl import SILENCE, apply_lan, example, pings
 
 
 def test_what_was_comes_back(stack: Stack, tmp_path: Path) -> None:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests import documents
-from tests.system.conftest import Stack, reused, run
-from tests.system.test_acl import SILENCE
-from tests.system.test_learning import outsider, reaches
+from tests.support import documents
+from tests.support.daemon.stack import Stack, reused, run
+from tests.support.paths import ROOT
+from tests.support.scenarios.acl import SILENCE
+from tests.support.scenarios.host_in_network import SITE
+from tests.support.scenarios.outsiders import outsider, reaches
 
 stack = reused
 
@@ -28,23 +30,9 @@ links:
 
 def with_host() -> str:
     """The topology with what the manual adds to it."""
-    page = (documents.ROOT / "docs" / "topology.md").read_text().partition(f"# {TITLE}\n")[2]
+    page = (ROOT / "docs" / "topology.md").read_text().partition(f"# {TITLE}\n")[2]
     (node, link) = re.findall(r"^  (host: .*|- \{ends: \[host, br-a\]\})$", page, re.MULTILINE)
     return LAN.replace("  guest:", f"  {node}\n  guest:") + f"  {link}\n"
-
-
-SITE = """
-name: lan
-tenants: {red: {}}
-networks: {site: {tenant: red, subnets: [192.0.2.0/24]}}
-nodes:
-  br-a: {kind: bridge}
-  wan: {kind: uplink, interface: eth0, network: site, shared_with_host: true}
-  guest: {kind: namespace, tenant: red, interfaces: {eth0: {network: site, ip: 192.0.2.11/24}}}
-links:
-  - {ends: [wan, br-a]}
-  - {ends: ["guest:eth0", br-a]}
-"""
 
 
 def test_the_hosts_only_way_out_becomes_an_uplink(stack: Stack, tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.dataplane.instances import HostNamespace, Ovs, short_directory
-from tests.system.conftest import Stack, as_before, run, until
+from tests.support.daemon.stack import Stack, as_before, run, until
+from tests.support.switch.instances import HostNamespace, Ovs, short_directory
 
 FILE = """
 name: late

@@ -7,15 +7,16 @@ import itertools
 import re
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests import frames
-from tests.frames import BROADCAST, EXPERIMENT
-from tests.system.conftest import TOPOLOGIES, Stack, reused, run, until
-from tests.system.test_acl import ANSWERED, SILENCE
+from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.acl import SILENCE
+from tests.support.scenarios.outsiders import outsider, reaches
+from tests.support.traffic import frames
+from tests.support.traffic.frames import BROADCAST, EXPERIMENT
 
 stack = reused
 
@@ -42,32 +43,6 @@ links:
   - {ends: ["desk:eth0", up-b]}
   - {ends: ["bench:eth0", up-b]}
 """
-
-
-@contextmanager
-def outsider(name: str, device: str, address: str, master: str | None = None) -> Iterator[None]:
-    """A machine of somebody else's: a namespace whose other end is `device` on this host."""
-    run("ip", "netns", "add", name)
-    try:
-        run("ip", "link", "add", device, "type", "veth", "peer", "name", "eth0", "netns", name)
-        run("ip", "link", "set", device, "up", *(["master", master] if master else []))
-        inside("ethtool", "-K", "eth0", "tx", "off", namespace=name)
-        inside("ip", "addr", "add", address, "dev", "eth0", namespace=name)
-        inside("ip", "link", "set", "eth0", "up", namespace=name)
-        yield
-    finally:
-        run("ip", "link", "del", device, check=False)
-        run("ip", "netns", "del", name)
-
-
-def inside(*argv: str, namespace: str, check: bool = True) -> str:
-    return run("ip", "netns", "exec", namespace, *argv, check=check)
-
-
-def reaches(namespace: str, address: str, patience: float = ANSWERED) -> bool:
-    """By one packet of two: the first may be lost while the other end is not known."""
-    ping = ("ping", "-c", "1", "-i", "0.2", "-w", f"{patience:.0f}", address)  # to the first answer
-    return re.search(r"icmp_seq=[12] ttl", inside(*ping, namespace=namespace, check=False)) is not None
 
 
 @pytest.fixture

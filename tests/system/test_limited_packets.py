@@ -17,10 +17,10 @@ from typing import Any
 
 import pytest
 
-from tests import documents
-from tests.frames import BROADCAST, EXPERIMENT, ethernet
-from tests.system.conftest import PATIENCE, Stack, reused, run, until
-from tests.system.servers import crash_and_return
+from tests.support.daemon.servers import crash_and_return
+from tests.support.daemon.stack import PATIENCE, Stack, reused, run, until
+from tests.support.scenarios.rate_limits import example
+from tests.support.traffic.frames import BROADCAST, EXPERIMENT, ethernet
 
 stack = reused
 
@@ -32,10 +32,6 @@ ETHERNET, IPV4, IPV6, UDP, TCP = 14, 20, 40, 8, 32
 """Octets of headers; TCP with timestamps, RFC 7323. Meters count all of them."""
 
 BURST_PART = 0.25
-
-
-def example() -> str:
-    return documents.topology("limits")
 
 
 def enter(namespace: str, *argv: str) -> list[str]:

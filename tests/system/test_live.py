@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 import signal
@@ -14,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests.system.conftest import Stack, reused, run
-from tests.system.test_acl import CLIENT, OTHER, WEB, apply_lan, example, pings, process
-from tests.system.test_reject import example as rejecting
+from tests.support.daemon.stack import Stack, reused, run
+from tests.support.scenarios.acl import CLIENT, OTHER, WEB, apply_lan, example, pings, process
+from tests.support.scenarios.reject import example as rejecting
+from tests.support.traffic.background_ping import pinging
 
 stack = reused
 
@@ -43,16 +43,6 @@ def web(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
     file = tmp_path / "web-acl.yaml"
     apply_lan(stack, file, example())
     yield stack, file
-
-
-@contextlib.contextmanager
-def pinging(namespace: str, address: str, *options: str) -> Iterator[None]:
-    argv = ["ip", "netns", "exec", namespace, "ping", "-n", "-i", "0.2", *options, address]
-    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as started:
-        try:
-            yield
-        finally:
-            started.kill()
 
 
 def live(stack: Stack, *arguments: str, count: int = 1) -> list[dict[str, Any]]:

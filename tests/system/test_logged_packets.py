@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 import yaml
 
-from tests import documents
-from tests.system.conftest import Stack, ping, run, until
-from tests.system.lines import Lines
-from tests.system.test_acl import SILENCE, ask, inside, process, server
-from tests.system.test_reject import CLIENT, OTHER, WEB, closes_at_once, example, told
+from tests.support import documents
+from tests.support.daemon.stack import Stack, ping, run, until
+from tests.support.printed_lines import Lines
+from tests.support.scenarios.acl import CLIENT, OTHER, SILENCE, WEB, ask, inside, process, server
+from tests.support.scenarios.reject import closes_at_once, example, told
 
 __all__ = ["told"]
 """A fixture: the documents' policy that rejects, applied."""

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests import frames
-from tests.system.conftest import Stack, reused, run, until
-from tests.system.test_learning import inside, outsider
+from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.traffic import frames
 
 stack = reused
 

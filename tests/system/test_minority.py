@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.system.conftest import TOPOLOGIES, Stack, run, until
+from tests.support.daemon.stack import Stack, run, until
+from tests.support.paths import TOPOLOGIES
 
 FILE = TOPOLOGIES / "two-tenants.yaml"
 

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from tests.system.conftest import Stack, reused, until
-from tests.system.test_learning import inside, outsider
-from tests.system.two_hosts import two_hosts
+from tests.support.daemon.stack import Stack, reused, until
+from tests.support.daemon.two_hosts import two_hosts
+from tests.support.scenarios.outsiders import inside, outsider
 from vswitchctl.model.derived_macs import derived_mac
 
 stack = reused

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.many_clients import Answer, ask_until
-from tests.system.conftest import ROOT
+from tests.support.api.many_clients import Answer, ask_until
+from tests.support.paths import ROOT
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument

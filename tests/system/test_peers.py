@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from tests.system.conftest import PATIENCE, run, until
-from tests.system.two_hosts import Host, two_hosts
+from tests.support.daemon.stack import PATIENCE, run, until
+from tests.support.daemon.two_hosts import Host, two_hosts
 from vswitchctl.pki import authority as certificates
 from vswitchctl.pki.authority import Directory
 

@@ -9,10 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests import documents, forked
-from tests.system.conftest import ROOT, Stack
-from tests.system.test_acl import CLIENT, apply_lan, example
-from tests.system.test_live import pinging
+from tests.support import documents
+from tests.support.daemon import forked
+from tests.support.daemon.stack import Stack
+from tests.support.paths import ROOT
+from tests.support.scenarios.acl import CLIENT, apply_lan, example
+from tests.support.traffic.background_ping import pinging
 
 COLUMNS = 110
 """How wide the documents' terminal is."""

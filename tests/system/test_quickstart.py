@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import ROOT, Stack, machine, until
+from tests.support.daemon.stack import Stack, machine, until
+from tests.support.paths import ROOT
 
 QUICKSTART = ROOT / "scripts/quickstart"
 SECONDS = 900

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.external_app import BAD_PORT, install
-from tests.system.conftest import Stack, until
+from tests.support.daemon.external_app import BAD_PORT, install
+from tests.support.daemon.stack import Stack, until
 
 FINE = "name: fine\nnodes:\n  br-fine: {kind: bridge}\n"
 ODD = "name: odd\nnodes:\n  odd-one: {kind: bridge}\n"

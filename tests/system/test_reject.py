@@ -4,34 +4,30 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
-from tests import documents
-from tests.system.conftest import Stack, ping, reused, run, until
-from tests.system.test_acl import (
+from tests.support import documents
+from tests.support.daemon.stack import Stack, ping, reused, run, until
+from tests.support.scenarios.acl import (
     CLIENT,
     OTHER,
     SILENCE,
     TALK,
     WEB,
-    apply_lan,
     ask,
     inside,
     process,
     say,
     server,
 )
+from tests.support.scenarios.reject import closes_at_once, example, told
+
+__all__ = ["told"]
 
 stack = reused
-
-
-def example() -> str:
-    """The documents' policy that rejects."""
-    return documents.topology("web-told")
 
 
 def changed(**rules: str) -> str:
@@ -41,18 +37,6 @@ def changed(**rules: str) -> str:
         for rule in acl:
             rule["action"] = rules.get(rule.get("description", ""), rule["action"])
     return yaml.safe_dump(data, sort_keys=False)
-
-
-@pytest.fixture
-def told(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
-    file = tmp_path / "web-told.yaml"
-    apply_lan(stack, file, example())
-    yield stack, file
-
-
-def closes_at_once(namespace: str, address: str, port: int, kind: str = "tcp") -> bool:
-    """Whether it is refused, and that long before a sender would have given up by itself."""
-    return ask(namespace, address, port, kind) == "refused"
 
 
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])

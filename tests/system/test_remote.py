@@ -9,8 +9,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests import documents
-from tests.system.conftest import ROOT, TOPOLOGIES, Stack, machine
+from tests.support import documents
+from tests.support.daemon.stack import Stack, machine
+from tests.support.paths import ROOT, TOPOLOGIES
 
 WRITTEN = "192.0.2.10:8443"
 """The documents' address."""

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.pings import unanswered
-from tests.system.conftest import Stack, reused, run, until
-from tests.system.lines import Lines
-from tests.system.servers import PIDFILES, server_pid
+from tests.support.daemon.servers import PIDFILES, server_pid
+from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.printed_lines import Lines
+from tests.support.traffic.pings import unanswered
 
 stack = reused
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests import documents
-from tests.system.conftest import Stack, ping, pings, reused, run, until_pinged
-from tests.system.test_acl import SILENCE, ask, server
-from tests.system.test_learning import inside, outsider
+from tests.support import documents
+from tests.support.daemon.stack import Stack, ping, pings, reused, run, until_pinged
+from tests.support.scenarios.acl import SILENCE, ask, server
+from tests.support.scenarios.outsiders import inside, outsider
 
 stack = reused
 

@@ -14,9 +14,10 @@ import yaml
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import example as called_with
 
-from tests.schema_calls import Asker, Made, operations
-from tests.system.conftest import TOPOLOGIES, Stack
-from tests.system.test_acl import apply_lan, ask, example, server
+from tests.support.api.schema_calls import Asker, Made, operations
+from tests.support.daemon.stack import Stack
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.acl import apply_lan, ask, example, server
 
 EXAMPLES_EACH = 15
 """Calls of an operation: some half a minute for all of them."""

@@ -9,9 +9,9 @@ from typing import Any
 import httpx
 import yaml
 
-from tests import documents
-from tests.system.conftest import Stack, pings, reused, run
-from tests.system.test_acl import apply_lan, example
+from tests.support import documents
+from tests.support.daemon.stack import Stack, pings, reused, run
+from tests.support.scenarios.acl import apply_lan, example
 
 stack = reused
 

@@ -7,7 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.system.conftest import TOPOLOGIES, Stack
+from tests.support.daemon.stack import Stack
+from tests.support.paths import TOPOLOGIES
 
 CONNECT = """
 import json, os, socket, sys

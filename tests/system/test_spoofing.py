@@ -13,11 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from tests import documents, frames
-from tests.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
-from tests.probe import probe
-from tests.reachability import difference, expected_pairs
-from tests.system.conftest import TOPOLOGIES, Stack, reused, run, until, until_addressed
+from tests.support import documents
+from tests.support.daemon.stack import Stack, reused, run, until, until_addressed
+from tests.support.paths import TOPOLOGIES
+from tests.support.traffic import frames
+from tests.support.traffic.frames import BROADCAST, EXPERIMENT, SOURCE_OPTION, TARGET_OPTION, Host, neighbour
+from tests.support.traffic.icmpv6_types import MLD2, NA, NS, RA, REDIRECT, RS
+from tests.support.traffic.probe import probe
+from tests.support.traffic.reachability import difference, expected_pairs
 from vswitchctl.topology.load import load_text
 
 stack = reused
@@ -90,7 +93,6 @@ VICTIM = Host("ed-victim", "02:00:00:00:07:09", "10.7.0.9", "2001:db8:7::9")
 STRANGER = Host("", "02:00:00:00:07:66", "10.7.0.66", "2001:db8:7::66")
 VRRP_MAC = "00:00:5e:00:01:07"
 
-NS, NA, RS, RA, REDIRECT, MLD2 = 135, 136, 133, 134, 137, 143
 MLD2_REPORT = bytes(4)
 """A report of no record, RFC 3810 section 5.2: reserved, and their number."""
 

@@ -7,8 +7,8 @@ import re
 
 import pytest
 
-from tests.system.conftest import Stack, machine, run, until
-from tests.system.servers import crash, crash_and_return, server_pid
+from tests.support.daemon.servers import crash, crash_and_return, server_pid
+from tests.support.daemon.stack import Stack, machine, run, until
 
 FILE = """
 name: kept

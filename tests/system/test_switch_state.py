@@ -10,9 +10,10 @@ from typing import Any
 import httpx
 import pytest
 
-from tests import documents
-from tests.system.conftest import TOPOLOGIES, Stack, reused, run, until
-from tests.system.test_acl import (
+from tests.support import documents
+from tests.support.daemon.stack import Stack, reused, run, until
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.acl import (
     CLIENT,
     TALK,
     WEB,
@@ -25,7 +26,7 @@ from tests.system.test_acl import (
     say,
     server,
 )
-from tests.system.test_limited_packets import example as limits
+from tests.support.scenarios.rate_limits import example as limits
 
 stack = reused
 

@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterator
 from itertools import permutations
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.system.conftest import TOPOLOGIES, Stack, reused, run
-from tests.system.test_acl import (
+from tests.support.daemon.stack import Stack, reused, run
+from tests.support.daemon.traces import traced
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.acl import (
     ANSWERED,
     CLIENT,
     OTHER,
@@ -27,7 +28,7 @@ from tests.system.test_acl import (
     say,
     server,
 )
-from tests.system.test_reject import example as rejecting
+from tests.support.scenarios.reject import example as rejecting
 from vswitchctl.topology.load import load
 
 stack = reused
@@ -38,14 +39,6 @@ def web(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
     file = tmp_path / "web-acl.yaml"
     apply_lan(stack, file, example())
     yield stack, file
-
-
-def traced(stack: Stack, source: str, to: str, **asked: object) -> dict[str, Any]:
-    """By REST, as `curl --unix-socket` would."""
-    with stack.http() as http:
-        answer = http.post("/trace", json={"source": source, "to": to, **asked})
-        assert answer.status_code == 200, answer.text
-        return dict(answer.json())
 
 
 @pytest.mark.parametrize("file", ["two-tenants.yaml", "routed.yaml"])

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.conftest import Stack, run
-from tests.system.test_acl import ANSWERED, SILENCE, ask, pings, server
-from tests.system.test_learning import outsider
-from tests.system.test_trace import traced
+from tests.support.daemon.stack import Stack, run
+from tests.support.daemon.traces import traced
+from tests.support.scenarios.acl import ANSWERED, SILENCE, ask, pings, server
+from tests.support.scenarios.outsiders import outsider
 
 WEB, SITE = "10.1.0.11", "10.1.0.99"
 FROM_SITE = f"ip_src={SITE}"

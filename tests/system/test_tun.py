@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.system.conftest import Stack, reused, run, until
+from tests.support.daemon.stack import Stack, reused, run, until
 
 stack = reused
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import frames
-from tests.frames import SOURCE_OPTION, TARGET_OPTION, Host, neighbour
-from tests.system.conftest import Stack, reused, until_addressed
-from tests.system.test_acl import process
-from tests.system.test_spoofing import NA, NS, RS
+from tests.support.daemon.stack import Stack, reused, until_addressed
+from tests.support.scenarios.acl import process
+from tests.support.traffic import frames
+from tests.support.traffic.frames import SOURCE_OPTION, TARGET_OPTION, Host, neighbour
+from tests.support.traffic.icmpv6_types import NA, NS, RS
 
 stack = reused
 

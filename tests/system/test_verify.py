@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.system.conftest import TOPOLOGIES, Stack, reused
-from tests.system.test_acl import apply_lan, example
+from tests.support.daemon.stack import Stack, reused
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.acl import apply_lan, example
 
 stack = reused
 

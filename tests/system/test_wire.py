@@ -13,10 +13,10 @@ from ipaddress import ip_address
 import pytest
 from pyroute2 import netns
 
-from tests import frames
-from tests.frames import BROADCAST, EXPERIMENT, Host
-from tests.packets import checksum
-from tests.system.conftest import PATIENCE, Stack, run, until_addressed
+from tests.support.daemon.stack import PATIENCE, Stack, run, until_addressed
+from tests.support.traffic import frames
+from tests.support.traffic.frames import BROADCAST, EXPERIMENT, Host
+from tests.support.traffic.packets import checksum
 
 WIRE = """
 name: wire

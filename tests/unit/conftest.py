@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from command_line import CommandLine
-    from served_api import Served
+    from tests.support.api.command_line import CommandLine
+    from tests.support.api.served_api import Served
 
 
 @pytest.fixture
 def api() -> Iterator[Served]:
     """The API over a service in memory."""
-    from served_api import served_api
+    from tests.support.api.served_api import served_api
 
     with served_api() as served:
         yield served
@@ -25,6 +25,6 @@ def api() -> Iterator[Served]:
 @pytest.fixture
 def cli(api: Served, tmp_path: Path) -> CommandLine:
     """The command line, whose daemon is `api`."""
-    from command_line import CommandLine
+    from tests.support.api.command_line import CommandLine
 
     return CommandLine(api.socket, tmp_path)

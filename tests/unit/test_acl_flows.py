@@ -12,7 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from openflow_apps.acl import Acl
-from tests.policies import document
+from tests.support.samples.acl_lan import lan
+from tests.support.simulation.policies import document
 from vswitchctl.compiler.acls import AclSets, acl_rules, distinct, set_numbers
 from vswitchctl.compiler.budget import MOST_FLOWS, acl_costs, over_budget
 from vswitchctl.compiler.compile import compile_topology, provisional
@@ -37,18 +38,6 @@ from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.topology.source import Path, Place
 
 ALLOW = {"direction": "in", "action": "allow"}
-
-
-def lan(acls: dict[str, Any], count: int = 3, using: int = 3, **more: Any) -> Topology:
-    """Endpoints e0.. on one bridge; the first `using` of them have all the ACLs."""
-    nodes: dict[str, Any] = {"br": {"kind": "bridge"}}
-    for number in range(count):
-        interface = {"network": "n", "ip": f"10.0.{number >> 8}.{number & 255}/16"}
-        used = {"acls": list(acls)} if number < using else {}
-        nodes[f"e{number}"] = {"kind": "namespace", "tenant": "t", "interfaces": {"i": interface | used}}
-    links = [{"ends": [f"e{number}:i", "br"]} for number in range(count)]
-    data = {"name": "lan", "tenants": {"t": {}}, "networks": {"n": {"tenant": "t"}}, "nodes": nodes}
-    return Topology.model_validate({**data, "links": links, "acls": acls, **more})
 
 
 def flows(topology: Topology) -> FlowTable:

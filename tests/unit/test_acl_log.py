@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.test_acl_flows import lan
+from tests.support.samples.acl_lan import lan
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state import Owner

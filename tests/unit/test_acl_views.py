@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.test_acl_flows import lan
+from tests.support.samples.acl_lan import lan
 from vswitchctl.inventory.ports import acl_views, rule_words
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.policy import Rule

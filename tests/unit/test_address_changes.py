@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.samples.address_owners import MACHINES, topology
 from vswitchctl.addresses import announce
 from vswitchctl.addresses.changes import Address, Audience, holders, moved
 from vswitchctl.compiler.endpoints import mac_number
@@ -16,47 +17,10 @@ from vswitchctl.reconcile.passes import Outcome, Pass
 
 FIVE = Address("lan", 4, int.from_bytes(bytes([10, 0, 0, 5]), "big"))
 
-MACHINES = {"a": "br-a", "b": "br-b", "c": "br-a", "other": "br-a"}
 PORTS = {
     ("br-a", "a:i"): 1, ("br-a", "c:i"): 2, ("br-a", "other:i"): 3, ("br-a", "br-b"): 4, ("br-a", "wan"): 5,
     ("br-b", "b:i"): 1, ("br-b", "br-a"): 2, ("br-b", "lb"): 3,
 }  # fmt: skip
-
-
-def topology(ips: dict[str, str], bridges: dict[str, str] = MACHINES, **more: Any) -> Topology:
-    """lan on two bridges, an uplink and a Linux bridge; 'other' is in a network of its own."""
-    nodes = {
-        name: {
-            "kind": "namespace",
-            "tenant": "red",
-            "interfaces": {
-                "i": {
-                    "network": "alien" if name == "other" else "lan",
-                    "mac": f"02:00:00:00:00:{number:02x}",
-                    **({"ip": ips[name]} if name in ips else {}),
-                    **more.get(name, {}),
-                }
-            },
-        }
-        for number, name in enumerate(MACHINES, 1)
-    }
-    switches = {
-        "br-a": {"kind": "bridge"},
-        "br-b": {"kind": "bridge"},
-        "lb": {"kind": "linux-bridge", "network": "lan"},
-        "wan": {"kind": "uplink", "interface": "eth1", "trunk": {"lan": 7, "alien": 8}},
-    }
-    links = [("br-a", "br-b"), ("br-b", "lb"), ("br-a", "wan"), *((f"{n}:i", b) for n, b in bridges.items())]
-    lan = {"tenant": "red", "subnets": ["10.0.0.0/24"]}
-    return Topology.model_validate(
-        {
-            "name": "t",
-            "tenants": {"red": {}},
-            "networks": {"lan": lan, "alien": lan},
-            "nodes": {**switches, **nodes},
-            "links": [{"ends": ends} for ends in links],
-        }
-    )
 
 
 def changes(before: Topology, now: Topology) -> list[Address]:

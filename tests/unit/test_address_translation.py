@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.compiled import allocated, compiled_with_ports
+from tests.support.samples.nat_pool import POOL
+from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.nat import Forward, pool_range
 from vswitchctl.model.topology import Topology
@@ -17,33 +18,6 @@ from vswitchctl.tracing.packet import next_mac
 from vswitchctl.tracing.translation import Translation, asked_for, of_entry, translated, undone
 from vswitchctl.verification.expected_matrix import Implied
 from vswitchctl.verification.outside import outside_changes, outside_ways
-
-POOL = """
-name: pool
-tenants: {red: {}, site: {}}
-networks:
-  web: {tenant: red, subnets: [10.1.0.0/24], gateway: 10.1.0.1}
-  wan: {tenant: site, subnets: [198.51.100.0/24], gateway: 198.51.100.2}
-routers:
-  edge:
-    tenant: red
-    networks: web
-    outside: wan
-    routes: {to: default, via: 198.51.100.1}
-    nat: 198.51.100.2-5
-    forwards: {port: 80-81, to: [web1, web2, web3]}
-nodes:
-  br: {kind: bridge}
-  up: {kind: uplink, interface: eth1, network: wan}
-  web1: {kind: namespace, tenant: red, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
-  web2: {kind: namespace, tenant: red, interfaces: {eth0: {network: web, ip: 10.1.0.12/24}}}
-  web3: {kind: namespace, tenant: red, interfaces: {eth0: {network: web, ip: 10.1.0.13/24}}}
-links:
-  - {ends: [up, br]}
-  - {ends: ["web1:eth0", br]}
-  - {ends: ["web2:eth0", br]}
-  - {ends: ["web3:eth0", br]}
-"""
 
 
 def flows(table: int, text: str = POOL) -> list[str]:

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from os_ken.lib.packet import ethernet, icmp, icmpv6, ipv4, ipv6, packet, packet_utils, tcp
 
 from openflow_apps import icmp_arp_tcp_replies
-from tests.packets import checksum, frame
-from tests.reference import BROADCAST, Packet
+from tests.support.simulation.reference import BROADCAST, Packet
+from tests.support.traffic.packets import checksum, frame
 
 A, B = "02:00:00:00:00:0a", "02:00:00:00:00:0b"
 SYN = Packet(A, B, 6, "10.1.0.1", "10.1.0.2", 40000, 80, step="syn")

@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 import pytest
-from served_api import DEADLINE, Served, document, http_client
-from test_api_http import RULE, problem
 
+from tests.support.api.problems import RULE, problem
+from tests.support.api.served_api import DEADLINE, Served, document, http_client
 from vswitchctl.api.http import idempotency
 from vswitchctl.api.http.limits import BODY_MAX
 

@@ -9,8 +9,9 @@ from typing import Any
 
 import httpx
 import pytest
-from served_api import DEADLINE, Served, document, topology
 
+from tests.support.api.problems import RULE, problem
+from tests.support.api.served_api import DEADLINE, Served, document, topology
 from vswitchctl.api.http.limits import BODY_MAX
 from vswitchctl.errors import (
     ApplyError,
@@ -24,15 +25,7 @@ from vswitchctl.errors import (
 )
 from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.views import AclLogLine, AclRuleView, FlowView, OperationView, Problem
-
-
-def problem(answer: httpx.Response, status: int) -> Problem:
-    assert answer.status_code == status, answer.text
-    assert answer.headers["content-type"] == "application/problem+json"
-    found = Problem.model_validate_json(answer.content)
-    assert found.status == status
-    return found
+from vswitchctl.model.views import AclLogLine, AclRuleView, FlowView, OperationView
 
 
 def apply(api: Served, body: dict[str, Any], **query: Any) -> httpx.Response:
@@ -328,9 +321,6 @@ def test_the_log_goes_on_after_a_number(api: Served) -> None:
     assert AclLogLine.model_validate(last) == lines[2]
     problem(api.http.get("/acls/log", params={"wait": 6}), 422)
     problem(api.http.get("/acls/log", params={"after": -1}), 422)
-
-
-RULE = {"direction": "in", "action": "allow", "protocol": "tcp", "ports": [80], "from": "10.0.0.0/8"}
 
 
 def test_one_acl_and_one_group_are_put_read_and_removed_alone(api: Served) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import httpx
 import pytest
-from served_api import document
-from served_tls import served_tls
 
+from tests.support.api.served_api import document
+from tests.support.api.served_tls import served_tls
 from vswitchctl.api.http.limits import VIEWER_BODY_MAX, ApiLimits, Buckets, Slots, limits_of, site_of
 from vswitchctl.model.access import Role
 from vswitchctl.settings import Settings

@@ -11,9 +11,9 @@ import httpx
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from served_api import DEADLINE, Served, document, served_api, topology
-from shared_host import fill
 
+from tests.support.api.served_api import DEADLINE, Served, document, served_api, topology
+from tests.support.api.shared_host import fill
 from vswitchctl.api.lists import Page, page_of
 from vswitchctl.model.views import AclRuleView, FlowView, PortView, Status
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from served_api import DEADLINE, Served, document
-from test_api_http import RULE, problem
 
+from tests.support.api.problems import RULE, problem
+from tests.support.api.served_api import DEADLINE, Served, document
 from vswitchctl.model.topology_views import TopologyDocument
 
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import jsonschema
 import pytest
-from served_api import new_app
 
+from tests.support.api.served_api import new_app
 from vswitchctl.api.describe import TAGS
 from vswitchctl.api.examples import EXAMPLES
 

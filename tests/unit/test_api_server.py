@@ -13,8 +13,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from served_api import DEADLINE, document, http_client, new_app, running, served_api, short_directory
 
+from tests.support.api.served_api import (
+    DEADLINE,
+    document,
+    http_client,
+    new_app,
+    running,
+    served_api,
+    short_directory,
+)
 from vswitchctl.api.http.server import ApiServer, PeerCheckedProtocol, bind_socket
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.settings import SOCKET_PATH_MAX
@@ -22,7 +30,7 @@ from vswitchctl.settings import SOCKET_PATH_MAX
 SERVE = """
 import sys
 from pathlib import Path
-from served_api import new_app
+from tests.support.api.served_api import new_app
 from vswitchctl.api.http.server import serve
 
 serve(new_app(), Path(sys.argv[1]), ready=lambda: print("ready", flush=True))

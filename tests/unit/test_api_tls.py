@@ -12,9 +12,9 @@ from pathlib import Path
 
 import httpx
 import pytest
-from served_api import DEADLINE, document, new_app, short_directory
-from served_tls import ServedTls, host_files, served_tls
 
+from tests.support.api.served_api import DEADLINE, document, new_app, short_directory
+from tests.support.api.served_tls import ServedTls, host_files, served_tls
 from vswitchctl.api.http.server import ApiServer, Tcp
 from vswitchctl.api.http.tls import TlsFiles, bind_tcp, parse_address
 from vswitchctl.errors import Conflict, UserError

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from openflow_apps.icmp_arp_tcp_replies import answered
 from openflow_apps.recovered_connections import OLDER, ask, begin
-from tests.packets import frame
-from tests.reference import Packet
+from tests.support.simulation.reference import Packet
+from tests.support.traffic.packets import frame
 from vswitchctl.pipeline.ip import read_ip
 from vswitchctl.pipeline.punt import OFPP_CONTROLLER, Opcode, PacketIn
 from vswitchctl.pipeline.tables import COMMIT_FROM, COMMIT_TO

@@ -8,32 +8,11 @@ from typing import Any
 import libvirt
 import pytest
 
+from tests.support.samples.libvirt_objects import HERE, Answers, domain
 from vswitchctl.drivers.libvirt.belongings import left_behind, refuse
 from vswitchctl.drivers.libvirt.migrate import undefine
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import UserError
-
-HERE = "/var/lib/libvirt/images"
-
-
-class Answers:
-    """Of libvirt's objects, by the names of their methods."""
-
-    def __init__(self, **answers: Any) -> None:
-        self._answers = answers
-
-    def __getattr__(self, name: str) -> Any:
-        return lambda *_: self._answers[name]
-
-
-def domain(devices: str = "", system: str = "<os/>", **answers: Any) -> Answers:
-    pool = Answers(XMLDesc="<pool type='dir'/>", storageVolLookupByName=Answers(path=f"{HERE}/a"))
-    told = {
-        "name": "db", "UUIDString": "u-1", "snapshotNum": 0, "listAllCheckpoints": [], "isActive": False,
-        "hasManagedSaveImage": False, "connect": Answers(storagePoolLookupByName=pool),
-        "XMLDesc": f"<domain>{system}<devices>{devices}</devices></domain>",
-    }  # fmt: skip
-    return Answers(**told | answers)
 
 
 def there(*secrets: str) -> Any:

@@ -10,8 +10,8 @@ from typing import Any
 import networkx as nx
 import pytest
 
-from tests.compiled import allocated
-from tests.unit.test_findings import healthy
+from tests.support.samples.host_facts import healthy
+from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.doctor import findings
 from vswitchctl.drivers.ovsdb.bonds import without_link

@@ -7,8 +7,9 @@ from struct import unpack_from
 import pytest
 
 from openflow_apps.icmp_arp_tcp_replies import acknowledgements
-from tests.packets import frame
-from tests.reference import Packet
+from tests.support.samples.connections import BACK, THERE
+from tests.support.simulation.reference import Packet
+from tests.support.traffic.packets import frame
 from vswitchctl.drivers.conntrack.packets import packets
 from vswitchctl.drivers.conntrack.select import (
     OPENING,
@@ -38,9 +39,6 @@ def line(
         f"{protocol},orig=(src=10.0.0.1,dst=10.0.0.2,sport={port},dport=80),"
         f"reply=(src=10.0.0.2,dst=10.0.0.1,sport=80,dport={port}),id=0,zone=5,status=0{marked}{info}"
     )
-
-
-THERE, BACK = Ends("10.0.0.1", "10.0.0.2", 1000, 80), Ends("10.0.0.2", "10.0.0.1", 80, 1000)
 
 
 def test_a_connection_goes_as_it_was_opened_and_without_marks_of_its_journey() -> None:

@@ -3,8 +3,19 @@
 from __future__ import annotations
 
 import pytest
-from test_vifs import KEY, LINK, MAC, TOPOLOGY, URI, domain, netlink, nic, ovs, where
 
+from tests.support.samples.observed_nics import (
+    KEY,
+    LINK,
+    MAC,
+    TOPOLOGY,
+    URI,
+    domain,
+    netlink,
+    nic,
+    ovs,
+    where,
+)
 from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.wiring import Wiring, compile_wiring
 from vswitchctl.model.domains import ObservedDomains, Vif, VmFacts

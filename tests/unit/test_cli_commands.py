@@ -14,10 +14,10 @@ import jsonschema
 import pytest
 import typer.main
 import yaml
-from command_line import COMMAND, CommandLine, plain
-from served_api import Served, topology
 
 import vswitchctl.cli
+from tests.support.api.command_line import COMMAND, CommandLine, plain
+from tests.support.api.served_api import Served, topology
 from vswitchctl import __version__
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app

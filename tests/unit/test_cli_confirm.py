@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 import typer
-from command_line import CommandLine, read_all, terminal
-from served_api import Served
 
+from tests.support.api.command_line import CommandLine, read_all, terminal
+from tests.support.api.served_api import Served
 from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.errors import NotFound

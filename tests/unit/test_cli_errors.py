@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import COMMAND, CommandLine, Result, plain, read_all, terminal
 from fastapi import FastAPI
-from served_api import DEADLINE, Served, running, served_api, short_directory
 
+from tests.support.api.command_line import COMMAND, CommandLine, Result, plain, read_all, terminal
+from tests.support.api.served_api import DEADLINE, Served, running, served_api, short_directory
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.cli.common.document import SENT_MAX, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError

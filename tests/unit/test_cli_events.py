@@ -6,9 +6,9 @@ import json
 import subprocess
 
 import pytest
-from command_line import COMMAND, CommandLine, plain
-from served_api import DEADLINE, Served
 
+from tests.support.api.command_line import COMMAND, CommandLine, plain
+from tests.support.api.served_api import DEADLINE, Served
 from vswitchctl.cli.top import Sort, number, ordered
 from vswitchctl.model.events import EventKind, EventView, NewEvent
 from vswitchctl.model.top import TopView

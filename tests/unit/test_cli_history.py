@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 import yaml
-from command_line import CommandLine, plain
-from served_api import Served, topology
 
+from tests.support.api.command_line import CommandLine, plain
+from tests.support.api.served_api import Served, topology
 from vswitchctl.cli.apply import finish
 from vswitchctl.model.views import ChangeView, HostProgress, OperationState, OperationView, PlanView
 

@@ -8,23 +8,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine, plain
-from served_api import Served, served_api
 
-from vswitchctl.model.migrations import MigrationView, Outcome, Step, StepView
+from tests.support.api.command_line import CommandLine, plain
+from tests.support.api.served_api import Served, served_api
+from tests.support.samples.migration_views import CAME, steps
+from vswitchctl.model.migrations import MigrationView, Outcome
 
-
-def steps(**times: int) -> tuple[StepView, ...]:
-    found = {Step[name.upper()]: ms for name, ms in times.items()}
-    return tuple(StepView(phase=step.phase, step=step, at_ms=ms, clock="hv2") for step, ms in found.items())
-
-
-CAME = MigrationView(
-    began=datetime(2026, 1, 31, 12, tzinfo=UTC), id="5b7d4c21", topology="t", entity="nodes/db",
-    domain="db", from_host="hv1", to_host="hv2", outcome=Outcome.FINISHED, connections=12,
-    paused_ms=45, macs=2, flows=15, left={"half-open: the client retries": 2},
-    steps=steps(coming=0, port_made=300, handed_over=1200, running=1500, connections_renewed=11_000),
-)  # fmt: skip
 STAYED = MigrationView(
     began=datetime(2026, 1, 31, 13, tzinfo=UTC), id="0f3c9a1e", topology="t", entity="nodes/web",
     domain="web", from_host="hv2", to_host="hv1", outcome=Outcome.FAILED, reason="it was given up",

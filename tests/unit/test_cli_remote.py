@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine, Result, plain
-from served_tls import ServedTls, host_files, served_tls
-from shared_host import fill
 
+from tests.support.api.command_line import CommandLine, Result, plain
+from tests.support.api.served_tls import ServedTls, host_files, served_tls
+from tests.support.api.shared_host import fill
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.model.access import Role
 

@@ -6,9 +6,9 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from command_line import CommandLine, plain
-from served_api import Served, served_api
 
+from tests.support.api.command_line import CommandLine, plain
+from tests.support.api.served_api import Served, served_api
 from vswitchctl.model.connection_views import (
     ConnectionQuery,
     ConnectionView,

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
-from command_line import CommandLine
-from served_api import Served
 
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import Served
 from vswitchctl.errors import UserError
 from vswitchctl.model.trace import DroppedPacket, Hop, LiveQuery, TraceRequest, TraceView, Way
 

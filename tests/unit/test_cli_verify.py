@@ -6,10 +6,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from command_line import CommandLine
-from served_api import Served, document
-from test_traffic import pair, rule
 
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import Served, document
+from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.verify_text import isolation_lines
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.intent import Stored

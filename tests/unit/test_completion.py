@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine
-from served_api import DEADLINE, Served, document, served_api
-from served_tls import served_tls
-from test_cli_migrations import CAME
 
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import DEADLINE, Served, document, served_api
+from tests.support.api.served_tls import served_tls
+from tests.support.samples.migration_views import CAME
 from vswitchctl.cli.completion import BASH
 
 ASK = """

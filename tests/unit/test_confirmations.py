@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.commands import WritePolicyCommand, WriteTopologyCommand
 from vswitchctl.intent.rows import Part, place_rules, to_part, to_stored

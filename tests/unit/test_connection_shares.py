@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.unit.test_revoked import allow, lan
+from tests.support.samples.separate_acls import allow, lan
 from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.policy import Rule
 from vswitchctl.reconcile.fair_share import LOOK_SECONDS, FairShare, shares

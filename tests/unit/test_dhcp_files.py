@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.drivers.dnsmasq.dns_relay import server_failure
 from vswitchctl.drivers.dnsmasq.driver import start_keeper

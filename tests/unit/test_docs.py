@@ -10,11 +10,10 @@ from typing import Any, NamedTuple
 import pytest
 import typer.main
 
-from tests.documents import (
+from tests.support.documents import (
     DESIGN,
     DOCUMENTS,
     GUIDE,
-    ROOT,
     Block,
     Line,
     anchors,
@@ -23,6 +22,7 @@ from tests.documents import (
     headings,
     prose,
 )
+from tests.support.paths import ROOT
 from vswitchctl.cli.common.context import Invocation
 from vswitchctl.cli.main import app
 from vswitchctl.topology.load import load_text

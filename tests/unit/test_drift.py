@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.compiled import allocated, compiled_with_ports
-from tests.unit.test_acl_flows import lan
+from tests.support.samples.acl_lan import lan
+from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.model.domains import Domain, ObservedDomains
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.flow import cookie

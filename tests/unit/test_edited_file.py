@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.policies import document
+from tests.support.simulation.policies import document
 from vswitchctl.topology import edited_file
 from vswitchctl.topology.edited_file import ReadFile, read_again
 from vswitchctl.topology.formats.networkx_io import dump_yaml

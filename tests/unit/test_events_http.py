@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
-from served_api import DEADLINE, Served, http_client
 
+from tests.support.api.served_api import DEADLINE, Served, http_client
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.telemetry.journal import KEPT
 

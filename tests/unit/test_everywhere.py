@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from tests.unit.test_operations import Passes, outcome
+from tests.support.samples.passes import Passes, outcome
 from vswitchctl.model.hosts import Report
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.reachability import expected_pairs
+from tests.support.traffic.reachability import expected_pairs
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Vm, split_end
 from vswitchctl.topology.load import load
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine
 
+from tests.support.api.command_line import CommandLine
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.topology import load
 from vswitchctl.topology.entry import load_entry

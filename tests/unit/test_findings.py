@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.samples.host_facts import BRIDGE, CERTIFICATE, healthy, stored, topology
 from vswitchctl.doctor import findings
 from vswitchctl.doctor.host_facts import absent_addresses
 from vswitchctl.doctor.paths import needs_of
@@ -19,79 +20,14 @@ from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.domains import VifKey
 from vswitchctl.model.host_facts import (
     BridgeFact,
-    CertificateFact,
     DatabaseFacts,
     FileFact,
     ForeignFacts,
     HostFacts,
-    KernelFacts,
-    SwitchFacts,
 )
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import Device, Foreign, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.settings import Settings
-
-BRIDGE = BridgeFact("br-a", Owner("t", "nodes/br-a"), "netdev", "secure", ())
-
-CERTIFICATE = CertificateFact(Path("/s/host.crt"), "hv1", "", "hv1", ("hv1",), 2e9 + 30 * 86400, True, True)
-
-
-def topology(**changed: object) -> Topology:
-    return Topology.model_validate(
-        {
-            "name": "t",
-            "tenants": {"red": {}},
-            "networks": {"lan": {"tenant": "red"}, "dmz": {"tenant": "red", "mtu": 9000}},
-            "nodes": {
-                "br-a": {"kind": "bridge"},
-                "br-b": {"kind": "bridge"},
-                "lan0": {"kind": "linux-bridge", "network": "lan"},
-                "wan": {"kind": "uplink", "interface": "eth9", "network": "lan"},
-                "web": {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "lan"}}},
-                "db": {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "dmz"}}},
-                "app": {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "dmz"}}},
-            },
-            "links": [
-                {"ends": ["web:eth0", "br-a"]},
-                {"ends": ["lan0", "br-a"]},
-                {"ends": ["wan", "br-a"]},
-                {"ends": ["db:eth0", "br-a"]},
-                {"ends": ["app:eth0", "br-b"]},
-                {"ends": ["br-a", "br-b"], "kind": "veth"},
-            ],
-            **changed,
-        }
-    )
-
-
-def stored(document: Topology) -> Stored:
-    return Stored(
-        document, 1, {"lan": 1, "dmz": 2}, {"links/br-a--web:eth0": "t.yaml:7", "nodes/wan": "t.yaml:3"}
-    )
-
-
-def healthy() -> HostFacts:
-    document = topology()
-    return HostFacts(
-        daemon="",
-        switch=SwitchFacts("unix:/r/db.sock", version="3.1.0", bridges=(BRIDGE,), connections=(3, 1000)),
-        database=DatabaseFacts("unix:/r/intent.sock", served="1.7.0", wanted="1.7.0"),
-        files=(
-            FileFact(Path("/r"), "directory", 0o700),
-            FileFact(Path("/r/api.sock"), "socket", 0o600),
-            FileFact(Path("/r/none.sock"), "socket"),
-            FileFact(Path("/s/intent.db"), "database", 0o600, 0, 1000),
-        ),
-        kernel=KernelFacts(
-            frozenset({"veth"}), frozenset({"bridge", "tun"}), 2**41 - 1, True, 2e9, 1e9,
-            {"net.ipv4.conf.all.rp_filter": "2"}, (5, 100),
-        ),
-        intent={"t": stored(document)},
-        mtus={need.device: need.mtu for need in needs_of(document)},
-        libvirt={"qemu:///system": "no such socket"},
-        certificates=(CERTIFICATE,),
-    )  # fmt: skip
 
 
 def bad(facts: HostFacts) -> list[FindingView]:

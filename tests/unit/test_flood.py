@@ -14,7 +14,7 @@ from openflow_apps.l2 import APP as L2
 from openflow_apps.l2 import FLOOD_PORTS
 from openflow_apps.learning import APP as LEARNING
 from openflow_apps.routing import APP as ROUTING
-from tests.simulation import BROADCAST, Frame, Switch
+from tests.support.simulation.flow_tables import BROADCAST, Frame, Switch
 from vswitchctl.model import switch as view
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state import Owner

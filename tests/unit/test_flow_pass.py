@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import Compiler, provisional
 from vswitchctl.drivers.openflow import ObservedFlows
 from vswitchctl.drivers.openflow.meters import ObservedMeters

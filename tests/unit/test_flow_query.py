@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.compiled import allocated
-from tests.unit.test_example_files import ROOT
+from tests.support.paths import ROOT
+from tests.support.samples.compiled_example import compiled
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.flows.dump import FlowReads
@@ -25,42 +25,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.words import Names, action_words, match_words
 from vswitchctl.topology.load import load
 
-TEXT = """
-name: office
-tenants: {red: {}, blue: {}}
-networks:
-  red-web: {tenant: red, subnets: [10.1.0.0/24]}
-  blue-web: {tenant: blue, subnets: [10.1.0.0/24]}
-nodes:
-  br-a: {kind: bridge}
-  br-b: {kind: bridge}
-  web: {kind: namespace, tenant: red, interfaces: {eth0: {network: red-web, ip: 10.1.0.11/24, acls: web}}}
-  client: {kind: namespace, tenant: red, interfaces: {eth0: {network: red-web, ip: 10.1.0.21/24}}}
-  blue1: {kind: namespace, tenant: blue, interfaces: {eth0: {network: blue-web, ip: 10.1.0.11/24}}}
-links:
-  - {ends: [br-a, br-b]}
-  - {ends: ["web:eth0", br-a]}
-  - {ends: ["client:eth0", br-b]}
-  - {ends: ["blue1:eth0", br-b]}
-acls:
-  web:
-    - {direction: in, action: allow, protocol: icmp}
-    - {direction: in, action: allow, protocol: tcp, ports: [80]}
-"""
-
-
-@pytest.fixture(scope="module")
-def compiled(tmp_path_factory: pytest.TempPathFactory) -> tuple[HostNames, DesiredState]:
-    file = tmp_path_factory.mktemp("query") / "office.yaml"
-    file.write_text(TEXT)
-    document = load(file)
-    topology = document.topology
-    assert topology is not None, document.findings
-    stored = allocated(topology, sources=document.sources)
-    desired = compile_topology(stored, Facts(), load_apps())
-    facts = provisional(desired, Facts())
-    desired = compile_topology(stored, facts, load_apps())
-    return HostNames({"office": stored}, desired.ovs.bridges, desired.ovs.ports, facts.ofports), desired
+__all__ = ["compiled"]
 
 
 def ask(compiled: tuple[HostNames, DesiredState], **asked: object) -> list[FlowView]:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compiled import allocated, compiled_with_ports
-from tests.simulation import all_running
+from tests.support.simulation.compiled import allocated, compiled_with_ports
+from tests.support.simulation.flow_tables import all_running
 from vswitchctl.compiler.compile import Compiler, provisional
 from vswitchctl.model.flow import Flow, table_id
 from vswitchctl.model.state import DesiredState, Device, Facts

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.errors import Conflict
 from vswitchctl.model.flow import Flow

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.unit.test_shared_lans import site
+from tests.support.samples.shared_lan import site
 from vswitchctl.migration.announce import Announcer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.intent import Stored

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.documents import ROOT
+from tests.support.paths import ROOT
 
 KERNEL = "6.1.0-1-cloud-amd64"
 LIBRARIES = ("ld-linux-x86-64.so.2", "libc.so.6", "libresolv.so.2", "libbsd.so.0", "libmd.so.0")

@@ -7,8 +7,8 @@ from typing import Any
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.strategies import topologies
-from tests.unit.test_intent_rows import RICH, names_in_order
+from tests.support.samples.rich_topology import RICH, names_in_order
+from tests.support.simulation.strategies import topologies
 from vswitchctl.intent.history import (
     NOUNS,
     difference,

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from test_traffic import pair, rule
-
+from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import DesiredState

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from test_traffic import pair, rule
 
+from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
 from vswitchctl.verification.expected_matrix import Implied, Why, deciding_entity, ends_of, in_words

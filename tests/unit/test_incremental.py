@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.policies import document, policy
+from tests.support.simulation.policies import document, policy
 from vswitchctl.compiler.compile import Compiler, TopologyCompiler, compile_topology, provisional
 from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.kept_ports import CoveredPorts

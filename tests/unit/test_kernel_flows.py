@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests import documents
-from tests.compiled import allocated, compiled_with_ports
-from tests.simulation import all_running
+from tests.support import documents
+from tests.support.simulation.compiled import allocated, compiled_with_ports
+from tests.support.simulation.flow_tables import all_running
 from vswitchctl.model.flow import Flow, table_id
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Topology

@@ -7,7 +7,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from tests.compiled import allocated, compiled_with_ports
+from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.addresses.lan_entries import Entry, LanEntries, LanEntryAnnouncer
 from vswitchctl.compiler.compile import provisional
 from vswitchctl.model.intent import Stored

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.compiled import allocated
-from tests.physical_switch import SiteFabric
-from tests.simulation import Frame
+from tests.support.simulation.compiled import allocated
+from tests.support.simulation.flow_tables import Frame
+from tests.support.simulation.physical_switch import SiteFabric
 from vswitchctl.addresses.stopped_standbys import stopped
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.model.events import EventKind

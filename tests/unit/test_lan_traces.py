@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.compiled import allocated
-from tests.system.conftest import TOPOLOGIES
+from tests.support.paths import TOPOLOGIES
+from tests.support.simulation.compiled import allocated
 from vswitchctl.flows.physical_lans import LanPaths
 from vswitchctl.topology.load import load
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.simulation import BROADCAST, Fabric, Frame
+from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from vswitchctl.compiler.kept_ends import KeptEnds
 from vswitchctl.compiler.learning import learn_limit, network_limits
 from vswitchctl.model.topology import LEARN_LIMIT, Topology

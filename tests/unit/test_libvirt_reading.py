@@ -10,7 +10,7 @@ from typing import Any
 import libvirt
 import pytest
 
-from tests.unit.test_vifs import KEY, LINK, MAC, TOPOLOGY, URI, domain, netlink, nic, ovs
+from tests.support.samples.observed_nics import KEY, LINK, MAC, TOPOLOGY, URI, domain, netlink, nic, ovs
 from vswitchctl.compiler.vifs import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import connection, reader_pool

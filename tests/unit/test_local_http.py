@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from served_api import Served, document
 
+from tests.support.api.served_api import Served, document
 from vswitchctl.api import lists
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import Unreachable

@@ -12,7 +12,7 @@ from packaging.markers import Environment, Marker, default_environment
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.documents import ROOT
+from tests.support.paths import ROOT
 
 RUNNING, TESTING = "requirements.txt", "requirements-test.txt"
 SUPPORTED = ("3.11", "3.12", "3.13", "3.14")

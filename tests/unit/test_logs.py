@@ -8,7 +8,7 @@ import logging
 import sys
 from typing import Any, TypeGuard
 
-from tests.documents import ROOT
+from tests.support.paths import ROOT
 from vswitchctl.logs import JsonLines
 
 

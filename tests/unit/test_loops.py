@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.unit.test_second_machines import INTENT, MAC, seen
+from tests.support.samples.learned_macs import INTENT, MAC, seen
 from vswitchctl.inventory.loops import PROBE_INTERVAL, findings, probe_mac
 from vswitchctl.inventory.loops import seen as seen_faults
 from vswitchctl.model.connection_views import MacView

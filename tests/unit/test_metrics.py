@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 from prometheus_client import Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.parser import text_string_to_metric_families
-from served_api import DEADLINE, Served, document
 
-from tests.unit.test_acl_flows import lan
+from tests.support.api.served_api import DEADLINE, Served, document
+from tests.support.samples.acl_lan import lan
 from vswitchctl.errors import Unreachable
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.counters import BridgeCounts, PortCounts

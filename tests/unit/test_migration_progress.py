@@ -6,8 +6,8 @@ from threading import Event
 from typing import Any
 
 import pytest
-from test_belongings import Answers, domain
 
+from tests.support.samples.libvirt_objects import Answers, domain
 from vswitchctl.drivers.libvirt import migrate
 from vswitchctl.model.vm_views import MigrationRequest
 

@@ -6,8 +6,8 @@ import time
 from collections import Counter
 from dataclasses import replace
 
-from tests.unit.test_carried import BACK, THERE
-from tests.unit.test_migration_steps import HOSTS, World
+from tests.support.samples.connections import BACK, THERE
+from tests.support.simulation.migration_world import HOSTS, World
 from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
 from vswitchctl.migration.history import KEPT, REFUSED, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState

@@ -7,64 +7,8 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
-from vswitchctl.topology.current_hosts import whereabouts
-
-HOSTS = ("hv1", "hv2", "hv3")
-
-
-class World:
-    """Three daemons and what they say. states: what libvirt says of a guest, by host.
-
-    ported: hosts whose daemon saw it come. silent: libvirts that do not answer. dead: hosts.
-    """
-
-    def __init__(self) -> None:
-        self.said = {host: DesiredReports(frozenset(), frozenset()) for host in HOSTS}
-        self.states = dict.fromkeys(HOSTS, GuestState.ABSENT) | {"hv1": GuestState.RUNNING}
-        self.ported = {"hv1"}
-        self.silent = set[str]()
-        self.dead = set[str]()
-
-    @property
-    def at(self) -> str:
-        return whereabouts([move for one in self.said.values() for move in one.moves], "hv1", "br1")
-
-    def guest(self, host: str) -> Guest:
-        """As a host sees it."""
-        moves = tuple(move for one in self.said.values() for move in one.moves)
-        arrivals = tuple(arrival for one in self.said.values() for arrival in one.arrivals)
-        state = self.states[host]
-        if state is GuestState.ABSENT:
-            self.ported.discard(host)
-        elif state is GuestState.COMING or self.at == host:
-            self.ported.add(host)
-        state = GuestState.UNKNOWN if host in self.silent else state
-        lost = self.at in self.dead
-        return Guest("t", "db", "hv1", "br1", state, host in self.ported, moves, arrivals, "db", lost)
-
-    def look(self, host: str) -> None:
-        """One daemon looks at how things stand, and says what follows. What a dead one said stays."""
-        if host not in self.dead:
-            self.said[host] = desired_reports(host, [self.guest(host)])
-
-    def settle(self) -> None:
-        for _ in range(4):
-            for host in HOSTS:
-                self.look(host)
-
-    def begin(self, source: str, target: str) -> None:
-        """libvirt has made the guest there, and copies its memory."""
-        self.states[target] = GuestState.COMING
-
-    def switch(self, source: str, target: str) -> None:
-        self.states[source] = GuestState.LEAVING
-
-    def finish(self, source: str, target: str) -> None:
-        self.states |= {target: GuestState.RUNNING, source: GuestState.ABSENT}
-
-    def fail(self, source: str, target: str) -> None:
-        self.states |= {target: GuestState.ABSENT, source: GuestState.RUNNING}
+from tests.support.simulation.migration_world import HOSTS, World
+from vswitchctl.migration.state_machine import GuestState
 
 
 def test_it_is_handed_over_when_it_stands_still_and_not_before() -> None:

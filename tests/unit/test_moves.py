@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.samples.moving_vm import NIC, topology
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.migration.history import port_flows
@@ -16,35 +17,10 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.moves import Move
 from vswitchctl.model.placement import placement
 from vswitchctl.model.state import DesiredState, Facts, Owner, PortKey
-from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import beginning
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.topology.current_hosts import relocated
-
-NIC = "52:54:00:00:00:01"
-RULE = {"direction": "in", "action": "deny"}
-
-
-def topology(**more: Any) -> Topology:
-    """A guest on hv1; an overlay over hv1, hv2 and hv3, of which hv3 has a second bridge."""
-    nodes = {f"br{n}": {"kind": "bridge", "host": f"hv{n}"} for n in (1, 2, 3)}
-    nodes |= {
-        "spare": {"kind": "bridge", "host": "hv3"},
-        "fabric": {"kind": "overlay"},
-        "db": {
-            "kind": "vm",
-            "tenant": "t",
-            "domain": "db",
-            "interfaces": {NIC: {"network": "n", "acls": "a"}},
-        },
-        "web": {"kind": "namespace", "tenant": "t", "interfaces": {"i": {"network": "n", "acls": "a"}}},
-    }
-    links = [{"ends": [f"br{n}", "fabric"]} for n in (1, 2, 3)]
-    links += [{"ends": [f"db:{NIC}", "br1"]}, {"ends": ["spare", "br3"]}, {"ends": ["web:i", "br2"]}]
-    data = {"name": "t", "tenants": {"t": {}}, "networks": {"n": {"tenant": "t"}}, "acls": {"a": [RULE]}}
-    hosts = {f"hv{n}": {"address": f"192.0.2.{n}"} for n in (1, 2, 3)}
-    return Topology.model_validate({**data, "hosts": hosts, "nodes": nodes, "links": links, **more})
 
 
 def bridge_of(*moves: tuple[str, int, str], base: str = "br1") -> str:

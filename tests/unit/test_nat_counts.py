@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.compiled import allocated
-from tests.unit.test_address_translation import POOL
+from tests.support.samples.nat_pool import POOL
+from tests.support.simulation.compiled import allocated
 from vswitchctl.inventory.exhausted_ports import LASTING, ExhaustedPorts, findings
 from vswitchctl.inventory.loops import Seen
 from vswitchctl.model.counters import BridgeCounts

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Topology

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.migration.nat_standby import TranslationStandby
 from vswitchctl.topology.lan_gateways import mark
 from vswitchctl.topology.load import load

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.test_address_translation import POOL
+from tests.support.samples.nat_pool import POOL
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
 from vswitchctl.reconcile.outdated_translations import changed_translations

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 import yaml
-from memory_service import Stored
 from playwright.sync_api import Browser, Page, expect, sync_playwright
-from served_api import document
-from served_tls import ServedTls, served_tls
 
+from tests.support.api.memory_service import Stored
+from tests.support.api.served_api import document
+from tests.support.api.served_tls import ServedTls, served_tls
 from vswitchctl.model.access import Role
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument

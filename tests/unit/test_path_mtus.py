@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.compiled import allocated, compiled_with_ports
+from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.model.flow import table_id
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Router, RouterRoute, Topology

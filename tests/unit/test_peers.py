@@ -14,10 +14,10 @@ from pathlib import Path
 
 import httpx
 import pytest
-from memory_service import MemoryService, Stored
-from memory_tokens import MemoryTokens
-from served_api import http_client, running, short_directory, topology
 
+from tests.support.api.memory_service import MemoryService, Stored
+from tests.support.api.memory_tokens import MemoryTokens
+from tests.support.api.served_api import http_client, running, short_directory, topology
 from vswitchctl.api.app import create_app
 from vswitchctl.api.fan_out import settled
 from vswitchctl.api.http.server import ApiServer

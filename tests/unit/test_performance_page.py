@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.documents import ROOT
+from tests.support.paths import ROOT
 
 sys.path.append(str(ROOT / "scripts/bench"))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.pings import unanswered
+from tests.support.traffic.pings import unanswered
 
 
 def said(*answered: int, sent: int = 1000) -> str:

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import COMMAND, CommandLine, Result
 
+from tests.support.api.command_line import COMMAND, CommandLine, Result
 from vswitchctl.errors import UserError
 from vswitchctl.pki import authority
 from vswitchctl.pki.authority import Directory

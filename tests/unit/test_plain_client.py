@@ -16,9 +16,9 @@ from typing import Any
 
 import pytest
 import yaml
-from command_line import CommandLine
-from served_api import Served, topology
 
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import Served, topology
 from vswitchctl.cli.apply import _watch
 from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.common.context import ANY_TEXT, Invocation, _plain_socket

@@ -12,7 +12,7 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.policies import document, policy
+from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.policy import Rule

@@ -7,7 +7,7 @@ from random import Random
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.policies import document, policy
+from tests.support.simulation.policies import document, policy
 from vswitchctl.intent.allocation import allocate_rules, allocate_tags, allocate_zones
 from vswitchctl.intent.history import difference, form_of, forms_of, summary
 from vswitchctl.intent.policy_rows import new_parts, of_policy, with_policy

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from tests.policies import document, policy
+from tests.support.simulation.policies import document, policy
 from vswitchctl.api.check import check
 from vswitchctl.api.document import DocumentParser, FileParser
 from vswitchctl.errors import InvalidTopology

@@ -17,9 +17,9 @@ from typing import Any, NoReturn
 
 import httpx
 import pytest
-from served_api import DEADLINE, document
-from served_tls import ServedTls, served_tls
 
+from tests.support.api.served_api import DEADLINE, document
+from tests.support.api.served_tls import ServedTls, served_tls
 from vswitchctl.api import problems
 from vswitchctl.api.http.limits import BODY_MAX, ApiLimits
 from vswitchctl.api.http.protocol import PeerCheckedProtocol

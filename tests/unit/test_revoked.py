@@ -2,43 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
+from tests.support.samples.separate_acls import allow, lan
 from vswitchctl.intent.allocation import allocate_zones
 from vswitchctl.model.conntrack import FROM_PORT, Connection
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
 from vswitchctl.reconcile.revoked_connections import revoked, tightened, zones_by_acls
-
-
-def lan(**acls: list[dict[str, Any]]) -> Topology:
-    """Three endpoints with an ACL of their own name each; 'c' has no address."""
-    nodes = {
-        name: {
-            "kind": "namespace",
-            "tenant": "red",
-            "interfaces": {
-                "i": {"network": "lan", "acls": [name], **({"ip": f"10.0.0.{last}/24"} if last else {})}
-            },
-        }
-        for name, last in (("a", 1), ("b", 2), ("c", 0))
-    }
-    return Topology.model_validate(
-        {
-            "name": "lan",
-            "tenants": {"red": {}},
-            "networks": {"lan": {"tenant": "red", "subnets": ["10.0.0.0/24"]}},
-            "nodes": {"br": {"kind": "bridge"}, **nodes},
-            "links": [{"ends": [f"{name}:i", "br"]} for name in nodes],
-            "groups": {"some": {"addresses": ["10.0.0.2"]}},
-            "acls": {"a": [], "b": [], "c": [], **acls},
-        }
-    )
-
-
-def allow(**more: Any) -> dict[str, Any]:
-    return {"direction": "in", "action": "allow", "protocol": "udp", **more}
 
 
 def stream(zone: int, port: int, source: str = "10.0.0.2", mark: int = 0) -> Connection:

@@ -10,123 +10,22 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
 
 import httpx
 import pytest
 from fastapi import FastAPI
-from served_api import document, new_app
-from served_tls import ServedTls, served_tls
-from shared_host import fill
 
+from tests.support.api.roles import TABLE, A, Ask, O, V
+from tests.support.api.served_api import new_app
+from tests.support.api.served_tls import ServedTls, served_tls
+from tests.support.api.shared_host import fill
 from vswitchctl.api.access import PREFIX
 from vswitchctl.api.http.authentication import calls_of
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.model.access import Role
 
-V, O, A = Role.VIEWER, Role.OPERATOR, Role.ADMIN  # noqa: E741 - a table wants short names
-
-
-@dataclass(frozen=True)
-class Ask:
-    """A request, who may make it, and how it is answered: to them, and to a viewer of tenant 'red'."""
-
-    path: str
-    least: Role
-    answer: int = 200
-    tenant: int = 403
-    body: Any = None
-
-
 ROOT = ("/openapi.json", "/metrics")
 """What is not below the API's prefix."""
-
-TRACE = {"source": "red1:eth0", "to": "red2:eth0"}
-SWITCH = {"commands": [{"command": "ofproto/trace", "arguments": ["br-1", "arp,in_port=1"]}]}
-NODE = {"node": {"kind": "namespace", "tenant": "red"}}
-NIC = {"mac": "52:54:00:00:00:09"}
-
-TABLE = {
-    "GET /map": Ask("/map", V, tenant=200),
-    "POST /topologies:read": Ask("/topologies:read", V, body={"text": "name: x"}),
-    "GET /topologies/{topology}:text": Ask("/topologies/shared:text", V),
-    "GET /topologies": Ask("/topologies", V, tenant=200),
-    "GET /topologies:parts": Ask("/topologies:parts", V),
-    "POST /topologies:plan": Ask("/topologies:plan", V, body=document()),
-    "POST /topologies/{name}:plan-destroy": Ask("/topologies/shared:plan-destroy", V),
-    "GET /topologies/{name}": Ask("/topologies/shared", V, tenant=200),
-    "PUT /topologies/{name}": Ask("/topologies/pair", O, 202, body=document()),
-    "DELETE /topologies/{name}": Ask("/topologies/none", O, 404),
-    "GET /topologies/{name}/acls": Ask("/topologies/shared/acls", V, tenant=200),
-    "GET /topologies/{topology}/acls/{name}": Ask("/topologies/shared/acls/red-acl", V, tenant=200),
-    "PUT /topologies/{topology}/acls/{name}": Ask("/topologies/shared/acls/new", O, 202, body=[]),
-    "DELETE /topologies/{topology}/acls/{name}": Ask("/topologies/shared/acls/none", O, 404),
-    "GET /topologies/{topology}/groups/{name}": Ask("/topologies/shared/groups/red-clients", V, tenant=200),
-    "PUT /topologies/{topology}/groups/{name}": Ask("/topologies/shared/groups/new", O, 202, body={}),
-    "DELETE /topologies/{topology}/groups/{name}": Ask("/topologies/shared/groups/none", O, 404),
-    "GET /topologies/{topology}/nodes/{name}": Ask("/topologies/shared/nodes/red1", V, tenant=200),
-    "PUT /topologies/{topology}/nodes/{name}": Ask("/topologies/shared/nodes/new", O, 202, body=NODE),
-    "DELETE /topologies/{topology}/nodes/{name}": Ask("/topologies/shared/nodes/none", O, 404),
-    "POST /topologies/{topology}/nodes/{name}:plan": Ask("/topologies/shared/nodes/new:plan", V, body=NODE),
-    "POST /topologies/{topology}/nodes/{name}:plan-delete": Ask(
-        "/topologies/shared/nodes/none:plan-delete", V, 404
-    ),
-    "GET /operations/{operation_id}": Ask("/operations/op-1", V),
-    "GET /operations/{operation_id}/events": Ask("/operations/op-1/events", V),
-    "GET /hosts": Ask("/hosts", V),
-    "DELETE /hosts/{name}": Ask("/hosts/hv3", O, 204),
-    "GET /bridges": Ask("/bridges", V),
-    "GET /ports": Ask("/ports", V, tenant=200),
-    "GET /links": Ask("/links", V, tenant=200),
-    "GET /tenants": Ask("/tenants", V, tenant=200),
-    "GET /flows": Ask("/flows", V, tenant=200),
-    "GET /acls": Ask("/acls", V, tenant=200),
-    "GET /acls/log": Ask("/acls/log", V, tenant=200),
-    "POST /trace": Ask("/trace", V, tenant=200, body=TRACE),
-    "POST /trace/switch": Ask("/trace/switch", V, body=SWITCH),
-    "GET /vms": Ask("/vms", V, tenant=200),
-    "GET /vms:networks": Ask("/vms:networks", V),
-    "GET /vms:discover": Ask("/vms:discover", V),
-    "POST /vms/{domain}/nics": Ask("/vms/both/nics", O, 204, body=NIC),
-    "POST /vms/{domain}/migration": Ask("/vms/both/migration", O, body={"to": "hv2"}),
-    "DELETE /vms/{domain}/migration": Ask("/vms/both/migration", O, 204),
-    "POST /evacuation": Ask("/evacuation", O, body={}),
-    "DELETE /evacuation": Ask("/evacuation", O, 204),
-    "DELETE /vms/{domain}/nics/{mac}": Ask("/vms/both/nics/52:54:00:00:00:01", O, 204),
-    "GET /migrations": Ask("/migrations", V, tenant=200),
-    "GET /migrations/{migration}": Ask("/migrations/5b7d4c21", V, tenant=200),
-    "GET /topologies/{name}:verify": Ask("/topologies/none:verify", V, 404),
-    "POST /topologies:validate": Ask("/topologies:validate", V, body=document()),
-    "GET /topologies:history": Ask("/topologies:history", V),
-    "GET /topologies/{topology}/history": Ask("/topologies/shared/history", V),
-    "GET /topologies/{topology}/history/{generation}": Ask("/topologies/shared/history/1", V),
-    "POST /topologies/{topology}:confirm": Ask("/topologies/none:confirm", O, 404),
-    "POST /topologies/{topology}:rollback": Ask("/topologies/none:rollback?generation=1", O, 404),
-    "GET /trace/live": Ask("/trace/live", V),
-    "GET /networks": Ask("/networks", V, tenant=200),
-    "GET /topologies/{topology}/networks/{name}": Ask("/topologies/shared/networks/red-lan", V, tenant=200),
-    "GET /groups": Ask("/groups", V, tenant=200),
-    "GET /qos": Ask("/qos", V, tenant=200),
-    "GET /topologies/{topology}/qos/{name}": Ask("/topologies/shared/qos/red-gold", V, tenant=200),
-    "GET /routers": Ask("/routers", V, tenant=200),
-    "GET /topologies/{topology}/routers/{name}": Ask("/topologies/shared/routers/r", V, tenant=200),
-    "GET /macs": Ask("/macs", V, tenant=200),
-    "GET /connections": Ask("/connections", V, tenant=200),
-    "GET /connections/leaving": Ask("/connections/leaving?topology=t&interface=a:b", V),
-    "DELETE /connections": Ask("/connections?port=80", O),
-    "GET /meters": Ask("/meters", V, tenant=200),
-    "GET /queues": Ask("/queues", V),
-    "GET /doctor": Ask("/doctor", V),
-    "GET /events:latest": Ask("/events:latest", V),
-    "GET /events": Ask("/events?format=json", V),
-    "GET /top": Ask("/top", V),
-    "GET /metrics": Ask("/metrics", V),
-    "GET /tokens": Ask("/tokens", A),
-    "POST /tokens": Ask("/tokens", A, 201, body={"role": "viewer"}),
-    "DELETE /tokens/{token}": Ask("/tokens/none", A, 404),
-    "GET /openapi.json": Ask("/openapi.json", V, tenant=200),
-    "HEAD /openapi.json": Ask("/openapi.json", V, tenant=200),
-}
 
 
 @dataclass(frozen=True)

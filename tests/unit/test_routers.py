@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.reachability import expected_pairs, routed_pairs
+from tests.support.traffic.reachability import expected_pairs, routed_pairs
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.switch_plan import Site

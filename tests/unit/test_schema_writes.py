@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
-from served_api import Served, new_app, served_api
 
-from tests.schema_calls import Asker, Made, operations
+from tests.support.api.schema_calls import Asker, Made, operations
+from tests.support.api.served_api import Served, new_app, served_api
 from vswitchctl.api.examples import EXAMPLES, NAME
 from vswitchctl.model.connection_views import ConnectionView, MacView, MeterView, QueueView
 from vswitchctl.model.doctor_views import FindingView

@@ -2,28 +2,13 @@
 
 from __future__ import annotations
 
-from tests.unit.test_address_changes import topology
+from tests.support.samples.learned_macs import INTENT, MAC, seen
 from vswitchctl.inventory.duplicate_macs import duplicates, findings
 from vswitchctl.inventory.loops import seen as seen_faults
-from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.events import EventKind
-from vswitchctl.model.intent import Stored
 from vswitchctl.telemetry.duplicate_events import DuplicateEvents
 from vswitchctl.telemetry.instruments import Instruments
 from vswitchctl.telemetry.journal import Journal
-
-INTENT = {"t": Stored(topology({}), 1, {})}
-MAC = "02:00:00:00:00:01"
-"""Of a:i, on br-a."""
-
-
-def seen(kind: str, bridge: str, port: str, mac: str = MAC, network: str = "lan") -> MacView:
-    return MacView.model_validate(
-        {
-            "topology": "t", "tenant": "red", "network": network, "mac": mac, "kind": kind, "bridge": bridge,
-            "port": port, "device": "eth1", "entity": f"links/{port}", "age": 5.0,
-        }
-    )  # fmt: skip
 
 
 def test_only_a_declared_mac_at_another_port_is_a_second_machine_s() -> None:

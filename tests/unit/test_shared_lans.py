@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
+from tests.support.samples.shared_lan import site
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.history import difference, document_of, form_of, patched
 from vswitchctl.model.hosts import StoredHost
@@ -25,39 +24,6 @@ from vswitchctl.topology.drawing.graphviz import to_dot
 from vswitchctl.topology.graph import forwarding
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.validate import validate
-
-
-def site(**uplink: Any) -> Topology:
-    """Two hosts with a trunk each; hv2 has a second bridge. A guest is on hv1."""
-    trunk = {"kind": "uplink", "interface": "eth1", "trunk": {"web": 101}, **uplink}
-    guest = {
-        "kind": "vm",
-        "tenant": "red",
-        "domain": "db",
-        "interfaces": {"52:54:00:00:00:01": {"network": "web"}},
-    }
-    return Topology.model_validate(
-        {
-            "name": "site",
-            "hosts": {"hv1": {}, "hv2": {}},
-            "tenants": {"red": {}},
-            "networks": {"web": {"tenant": "red"}},
-            "nodes": {
-                "rack": {"kind": "lan"},
-                "br-1": {"kind": "bridge", "host": "hv1"},
-                "br-2": {"kind": "bridge", "host": "hv2"},
-                "br-other": {"kind": "bridge", "host": "hv2"},
-                "up-1": trunk,
-                "up-2": trunk,
-                "db": guest,
-            },
-            "links": [
-                {"ends": ["up-1", "br-1"]},
-                {"ends": ["up-2", "br-2"]},
-                {"ends": ["db:52:54:00:00:00:01", "br-1"]},
-            ],
-        }
-    )
 
 
 def test_a_plan_names_uplinks_that_were_apart() -> None:

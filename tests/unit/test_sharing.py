@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.documents import ROOT
+from tests.support.paths import ROOT
 from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.topology import load
 from vswitchctl.topology.sharing import sharing

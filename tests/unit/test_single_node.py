@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.policies import document
+from tests.support.simulation.policies import document
 from vswitchctl.api.check import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.history import document_of, form_of, patched

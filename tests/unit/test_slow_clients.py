@@ -12,9 +12,9 @@ from pathlib import Path
 
 import httpx
 import pytest
-from served_api import DEADLINE, document, http_client, new_app, running, short_directory
-from served_tls import ServedTls, served_tls
 
+from tests.support.api.served_api import DEADLINE, document, http_client, new_app, running, short_directory
+from tests.support.api.served_tls import ServedTls, served_tls
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.model.access import Role
@@ -149,7 +149,7 @@ def test_who_is_quick_is_not_closed(api: ServedTls) -> None:
 @contextlib.contextmanager
 def one_place(answer_bytes: int) -> Iterator[Path]:
     """A socket of which one connection may be open at once; GET /flows answers so many bytes, about."""
-    from memory_service import MemoryService
+    from tests.support.api.memory_service import MemoryService
 
     service = MemoryService()
     size = len(FlowView(match=LONG).model_dump_json())

@@ -11,7 +11,7 @@ import jsonschema
 import pytest
 import yaml
 
-from tests.unit.test_findings import healthy
+from tests.support.samples.host_facts import healthy
 from vswitchctl.doctor import subnets
 from vswitchctl.intent.history import document_of, form_of
 from vswitchctl.intent.rows import to_part, to_stored

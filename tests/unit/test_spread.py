@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from command_line import CommandLine
-from served_api import served_api
-
-from tests.unit.test_moves import topology
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import served_api
+from tests.support.samples.moving_vm import topology
 from vswitchctl.migration.evacuation_targets import spread
 from vswitchctl.topology.current_hosts import destinations
 

@@ -8,10 +8,10 @@ from functools import partial
 import pytest
 
 from openflow_apps import qos, storm_control
-from tests.unit.test_flow_query import compiled
-from tests.unit.test_migration_cost import FEW, HOSTS, MANY
-from tests.unit.test_migration_cost import stored as among_vms
-from tests.unit.test_validation_cost import MOST, calls
+from tests.support.call_counts import MOST, calls
+from tests.support.samples.compiled_example import compiled
+from tests.support.samples.many_vms import FEW, HOSTS, MANY
+from tests.support.samples.many_vms import stored as among_vms
 from vswitchctl.drivers.conntrack.dump import FEW_ZONES
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.flows.names import HostNames

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_line import CommandLine
-from served_tls import ServedTls, served_tls
-from shared_host import fill
-from test_roles import TABLE, V
 
-from tests.documents import ROOT
+from tests.support.api.command_line import CommandLine
+from tests.support.api.roles import TABLE, V
+from tests.support.api.served_tls import ServedTls, served_tls
+from tests.support.api.shared_host import fill
+from tests.support.paths import ROOT
 from vswitchctl.api.http.limits import ApiLimits
 
 NOUNS = (

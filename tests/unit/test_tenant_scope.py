@@ -11,10 +11,10 @@ from typing import Any
 
 import httpx
 import pytest
-from served_api import new_app
-from served_tls import ServedTls, served_tls
-from shared_host import OTHER, SHARED, fill, traced
 
+from tests.support.api.served_api import new_app
+from tests.support.api.served_tls import ServedTls, served_tls
+from tests.support.api.shared_host import OTHER, SHARED, fill, traced
 from vswitchctl.api.access import HostDep
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.noun_router import noun_router

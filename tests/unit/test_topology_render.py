@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
-from tests.strategies import topologies
+from tests.support.simulation.strategies import topologies
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology import TopologyBuilder, load

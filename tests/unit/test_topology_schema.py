@@ -11,7 +11,7 @@ import pytest
 import yaml
 from hypothesis import given, settings
 
-from tests.strategies import topologies
+from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import dump_json, load, load_text
 from vswitchctl.topology.schema import json_schema, json_schema_text

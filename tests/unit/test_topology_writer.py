@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from tests.compiled import allocated
+from tests.support.simulation.compiled import allocated
 from vswitchctl.model.events import EventFilter
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.topology import Topology

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from test_dropped_packets import entered, names
 
+from tests.support.samples.dropped_packets import entered, names
 from vswitchctl.errors import UserError
 from vswitchctl.flows.packet_fields import headers_of
 from vswitchctl.model.trace import TraceRequest

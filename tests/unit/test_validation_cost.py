@@ -5,20 +5,17 @@ Work is counted in calls of functions, which no load of the machine changes.
 
 from __future__ import annotations
 
-import cProfile
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 import pytest
 
+from tests.support.call_counts import MOST, calls
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import Finding, validate
 from vswitchctl.topology.validate import validate_edit
-
-MOST = 15
-"""Times the work for ten times the endpoints. What grows with networks x links takes 50 to 100."""
 
 
 def topology(shape: str, endpoints: int) -> Topology:
@@ -89,12 +86,6 @@ def topology(shape: str, endpoints: int) -> Topology:
             for first in range(0, networks, size)
         }
     return Topology.model_validate({**document, "links": links})
-
-
-def calls(function: Callable[[], object]) -> int:
-    profile = cProfile.Profile()
-    profile.runcall(function)
-    return sum(entry.callcount for entry in profile.getstats())
 
 
 def work(shape: str, endpoints: int, check: Callable[..., tuple[Finding, ...]] = validate) -> int:

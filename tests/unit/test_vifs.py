@@ -6,16 +6,26 @@ from typing import Any
 
 import pytest
 
+from tests.support.samples.observed_nics import (
+    KEY,
+    LINK,
+    MAC,
+    NIC,
+    TOPOLOGY,
+    URI,
+    domain,
+    netlink,
+    nic,
+    ovs,
+    where,
+)
 from vswitchctl.compiler.vifs import ENFORCEABLE, unexplained, vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains, Vif, VifKey, VmFacts
+from vswitchctl.model.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
 from vswitchctl.model.state import (
     Facts,
     NetlinkState,
-    ObservedNetlink,
-    ObservedOvs,
     OvsPortSpec,
-    OvsState,
     Owner,
     PortKey,
     Remark,
@@ -23,45 +33,6 @@ from vswitchctl.model.state import (
     VifMarks,
 )
 from vswitchctl.model.topology import Topology
-
-MAC, URI = "52:54:00:aa:00:01", "qemu:///system"
-KEY = VifKey("db", MAC)
-LINK, NIC = Owner("t", f"links/br-a--db1:{MAC}"), Owner("t", f"interfaces/db1:{MAC}")
-TOPOLOGY = Topology.model_validate(
-    {
-        "name": "t",
-        "tenants": {"red": {}},
-        "networks": {"web": {"tenant": "red"}},
-        "nodes": {
-            "br-a": {"kind": "bridge"},
-            "db1": {"kind": "vm", "domain": "db", "tenant": "red", "interfaces": {MAC: {"network": "web"}}},
-        },
-        "links": [{"ends": [f"db1:{MAC}", "br-a"]}],
-    }
-)
-
-
-def nic(**changes: Any) -> DomainInterface:
-    return DomainInterface(**{"mac": MAC, "type": "bridge", "device": "vnet0"} | changes)
-
-
-def domain(*nics: DomainInterface, **changes: Any) -> Domain:
-    values = {"uri": URI, "name": "db", "uuid": "u-1", "state": "running", "active": True, "interfaces": nics}
-    return Domain(**values | changes)
-
-
-def netlink(taps: dict[str, str], marked: dict[str, TapSpec] | None = None) -> ObservedNetlink:
-    return ObservedNetlink(NetlinkState(taps=marked or {}), {}, {}, {}, taps=taps)
-
-
-def ovs(
-    ports: dict[PortKey, OvsPortSpec] | None = None, foreign: dict[str, str] | None = None
-) -> ObservedOvs:
-    return ObservedOvs(OvsState(ports=ports or {}), {}, {}, {}, frozenset(), (), foreign or {})
-
-
-def where(observed: ObservedDomains, kernel: ObservedNetlink, switch: ObservedOvs | None = None) -> Vif:
-    return vm_facts(observed, kernel, switch or ovs()).vif(KEY)
 
 
 def test_a_running_domain_s_tap_is_where_libvirt_put_it() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.compiled import allocated, compiled_with_ports
+from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.flows.names import HostNames
 from vswitchctl.intent.history import document_of, form_of

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 
 import httpx
 import pytest
-from served_api import served_api
-from served_tls import served_tls
 
+from tests.support.api.served_api import served_api
+from tests.support.api.served_tls import served_tls
 from vswitchctl.page import files
 from vswitchctl.page.files import STATIC
 from vswitchctl.page.local import local_page

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.vm.hypervisor import Hypervisor, HypervisorStack, hypervisor
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, hypervisor
 
 
 @pytest.fixture

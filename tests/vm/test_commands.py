@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-from tests.system.conftest import until
-from tests.vm.hypervisor import Hypervisor, HypervisorStack, Nic
-from tests.vm.test_networks import NAT, OPEN_VSWITCH, start_network
+from tests.support.daemon.stack import until
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.vms.libvirt_networks import NAT, OPEN_VSWITCH, start_network
+from tests.support.vms.nics import nics
 
 A, B, C, D = (f"52:54:00:aa:00:0{n}" for n in (1, 2, 3, 4))
 
@@ -24,12 +23,6 @@ nodes:
 links:
   - {ends: ["a1:52:54:00:aa:00:02", br-a]}
 """
-
-
-def nics(stack: HypervisorStack, domain: str) -> dict[str, Any]:
-    """The NICs of a domain by their MAC addresses, as `vm list` says."""
-    views = stack.json("vm", "list")
-    return {nic["mac"]: nic for view in views if view["domain"] == domain for nic in view["nics"]}
 
 
 def test_what_runs_is_imported_and_its_plan_has_no_changes(host: Hypervisor, stack: HypervisorStack) -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.system.conftest import until
-from tests.vm.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.daemon.stack import until
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 
 MAC = "52:54:00:aa:00:01"
 

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.system.conftest import until
-from tests.vm.console import Console
-from tests.vm.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.daemon.stack import until
+from tests.support.vms.console import Console
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 
 pytestmark = pytest.mark.alone
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from tests.system.conftest import until
-from tests.vm.hypervisor import Hypervisor, HypervisorStack, Nic
-from tests.vm.test_commands import nics
-from tests.vm.test_networks import NAT, TOPOLOGY, A, start_network
+from tests.support.daemon.stack import until
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.vms.libvirt_networks import NAT, TOPOLOGY, A, start_network
+from tests.support.vms.nics import nics
 
 GUARD = "from vswitchctl.drivers.netlink.bridge_guard import _is_there, unguard; {}"
 

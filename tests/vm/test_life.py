@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
-from tests.system.conftest import until
-from tests.vm.hypervisor import Hypervisor, HypervisorStack, Nic
+from tests.support.daemon.stack import until
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 
 HEAD = """
 name: t

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.dataplane.instances import PR_SET_CHILD_SUBREAPER
-from tests.system.conftest import ROOT, Stack, machine, until
+from tests.support.daemon.stack import Stack, machine, until
+from tests.support.paths import ROOT
+from tests.support.switch.instances import PR_SET_CHILD_SUBREAPER
 
 pytestmark = pytest.mark.alone
 

@@ -9,12 +9,12 @@ import struct
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.documents import block
-from tests.frames import packet_socket
-from tests.system.conftest import until
-from tests.vm.console import Console
-from tests.vm.domain import guest_files
-from tests.vm.hypervisor import Hypervisor, HypervisorStack
+from tests.support.daemon.stack import until
+from tests.support.documents import block
+from tests.support.traffic.frames import packet_socket
+from tests.support.vms.console import Console
+from tests.support.vms.domain import guest_files
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack
 from vswitchctl.time_scale import scaled
 
 README = Path(__file__).parents[2] / "README.md"

@@ -1,0 +1,15 @@
+"""Measures the cost of a function by counting calls, which does not depend on the speed of the host."""
+
+from __future__ import annotations
+
+import cProfile
+from collections.abc import Callable
+
+MOST = 15
+"""Times the work for ten times the endpoints. What grows with networks x links takes 50 to 100."""
+
+
+def calls(function: Callable[[], object]) -> int:
+    profile = cProfile.Profile()
+    profile.runcall(function)
+    return sum(entry.callcount for entry in profile.getstats())

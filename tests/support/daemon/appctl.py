@@ -1,0 +1,10 @@
+"""Runs ovs-appctl on the Open vSwitch of a running stack."""
+
+from __future__ import annotations
+
+from tests.support.daemon.stack import Stack, run
+
+
+def appctl(stack: Stack, *command: str) -> str:
+    pid = (stack.rundir / "ovs-vswitchd.pid").read_text().strip()
+    return run("ovs-appctl", "-t", str(stack.rundir / f"ovs-vswitchd.{pid}.ctl"), *command)

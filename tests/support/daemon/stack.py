@@ -1,0 +1,245 @@
+"""A whole vswitchctl, as a person would start it: `vswitchctl up`, in directories of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from tests.support.api.rest import rest
+from tests.support.daemon import forked
+from vswitchctl.drivers.processes.pidfile import wait_exit
+from vswitchctl.time_scale import scaled
+
+# For `down --purge`, which has the daemon's loop and its apps take networks down.
+forked.IMPORTED += ["vswitchctl.daemon.main", *(app.module for app in entry_points(group="vswitchctl.apps"))]
+
+PATIENCE = scaled(60.0)
+"""Seconds that a wait for something certain may take on a slow machine."""
+
+
+def run(*argv: str, check: bool = True, env: dict[str, str] | None = None) -> str:
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=scaled(120), check=False, env=env)
+    assert done.returncode == 0 or not check, f"{' '.join(argv)}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def until(true: Callable[[], Any], what: str) -> None:
+    """Ask again and again until it holds: an outside witness has no event to wait for.
+
+    Asking takes some half of the time at most: what is waited for needs the processor, too.
+    """
+    end = (began := time.monotonic()) + PATIENCE
+    while not true():
+        now = time.monotonic()
+        assert now < end, f"not within {PATIENCE} s: {what}"
+        time.sleep(min(1.0, max(0.05, now - began)))
+        began = time.monotonic()
+
+
+def until_addressed(*namespaces: str) -> None:
+    """Wait for the end of duplicate address detection: IPv6 addresses are usable then (RFC 4862)."""
+    shown = [("ip", "-n", name, "-6", "address", "show", "tentative") for name in namespaces]
+    until(lambda: not any(run(*argv) for argv in shown), "duplicate address detection is over")
+
+
+def ping(namespace: str, address: str, *options: str) -> str:
+    """What ping says of one packet."""
+    argv = ("ip", "netns", "exec", namespace, "ping", "-c", "1", "-W", f"{scaled(10):.0f}", *options, address)
+    return run(*argv, check=False)
+
+
+def pings(namespace: str, address: str, *options: str) -> bool:
+    return " 0% packet loss" in ping(namespace, address, *options)
+
+
+def until_pinged(namespace: str, address: str, what: str) -> None:
+    """One packet a second until an answer comes: none that is lost, as the first may be, is waited for."""
+    sending = ("-w", f"{PATIENCE:.0f}")
+    until(lambda: re.search(r" [1-9]\d* received", ping(namespace, address, *sending)), what)
+
+
+def kill(pid: int) -> None:
+    """kill -9, and wait until it is gone: `up` starts nothing beside what is still there."""
+    os.kill(pid, signal.SIGKILL)
+    assert wait_exit(pid, scaled(10))
+
+
+OURS = (
+    *("vswitchctl.cli.main run", "vswitchctl.drivers.processes.supervisor_process"),
+    "vswitchctl-dhcp",
+)
+
+
+class Stack:
+    """The embedded default. `cli` is the command as typed; `vsctl` and `ofctl` are witnesses."""
+
+    def __init__(self, directory: Path) -> None:
+        self.run_dir = directory / "run"
+        self.state_dir = directory / "state"
+        self.env = {
+            **os.environ,
+            "VSWITCHCTL_RUN_DIR": str(self.run_dir),
+            "VSWITCHCTL_STATE_DIR": str(self.state_dir),
+        }
+
+    def call(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """`vswitchctl ARGUMENTS`, whatever its exit code."""
+        return forked.run(arguments, self.env, Path.cwd(), timeout=scaled(180))
+
+    def cli(self, *arguments: str, code: int = 0) -> str:
+        """`vswitchctl ARGUMENTS`, which must exit with `code`."""
+        done = self.call(*arguments)
+        said = f"vswitchctl {' '.join(arguments)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
+        assert done.returncode == code, f"{said}\n{self.log()}"
+        return done.stdout
+
+    def json(self, *arguments: str, code: int = 0) -> Any:
+        return json.loads(self.cli(*arguments, "--json", code=code))
+
+    def apply(self, file: Path) -> None:
+        self.cli("apply", str(file), "--yes")
+
+    def vsctl(self, *arguments: str, check: bool = True) -> str:
+        return run(
+            "ovs-vsctl",
+            f"--timeout={scaled(20):.0f}",
+            f"--db=unix:{self.rundir}/db.sock",
+            *arguments,
+            check=check,
+        ).strip()
+
+    def ofctl(self, *arguments: str) -> str:
+        env = {**os.environ, "OVS_RUNDIR": str(self.rundir)}
+        return run("ovs-ofctl", "-O", "OpenFlow14", *arguments, env=env)
+
+    @property
+    def rundir(self) -> Path:
+        return self.run_dir / "ovs"
+
+    def http(self) -> httpx.Client:
+        """Its REST API."""
+        return rest(self.run_dir / "api.sock")
+
+    def get(self, path: str) -> Any:
+        """What the API answers: '/topologies'. To be asked often: a hundredth of what `json` takes."""
+        with self.http() as http:
+            return http.get(path).raise_for_status().json()
+
+    def in_sync(self, name: str) -> bool:
+        """Whether the part of a topology on this host is."""
+        views = self.get("/topologies?host=.")
+        return any(view["name"] == name and view["status"] == "in-sync" for view in views)
+
+    def daemon_pid(self) -> int:
+        return int((self.run_dir / "daemon.pid").read_text())
+
+    def kill_daemon(self) -> None:
+        """As a crash does."""
+        kill(self.daemon_pid())
+
+    def log(self) -> str:
+        file = self.state_dir / "daemon.log"
+        return "\n".join(file.read_text().splitlines()[-40:]) if file.exists() else "no daemon log"
+
+
+def machine() -> dict[str, list[str]]:
+    """What a leak would show in: links, namespaces, processes of Open vSwitch and of ours."""
+    links = sorted(link["ifname"] for link in json.loads(run("ip", "-j", "link", "show")))
+    spaces = Path("/run/netns")
+    names = sorted(path.name for path in spaces.iterdir()) if spaces.exists() else []
+    processes = []
+    for entry in Path("/proc").iterdir():
+        if entry.name.isdigit():
+            try:
+                command = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode()
+            except (FileNotFoundError, ProcessLookupError):
+                continue
+            if "ovs" in command.split(" ")[0] or any(one in command for one in OURS):
+                processes.append(command)
+    return {"links": links, "namespaces": names, "processes": sorted(processes)}
+
+
+@contextlib.contextmanager
+def running() -> Iterator[Stack]:
+    """Afterwards everything it holds is destroyed, stopped and checked for leaks."""
+    before = machine()
+    with as_before():
+        directory = Path(tempfile.mkdtemp(prefix="vs", dir="/tmp"))
+        it = Stack(directory)
+        try:
+            it.cli("up")
+            yield it
+            destroy_all(it)
+        finally:
+            try:
+                it.cli("down", "--purge")
+            except BaseException:
+                clear(it, before)
+                raise
+            finally:
+                shutil.rmtree(directory, ignore_errors=True)
+
+
+def clear(stack: Stack, before: dict[str, list[str]]) -> None:
+    """End and remove what `down --purge` left, as else all later tests fail, too."""
+    for entry in Path("/proc").iterdir():
+        with contextlib.suppress(OSError):
+            if entry.name.isdigit() and str(stack.run_dir).encode() in (entry / "cmdline").read_bytes():
+                kill(int(entry.name))
+    left = machine()
+    for name in set(left["namespaces"]) - set(before["namespaces"]):
+        run("ip", "netns", "delete", name, check=False)
+    for name in set(left["links"]) - set(before["links"]):
+        run("ip", "link", "delete", name, check=False)
+
+
+@contextlib.contextmanager
+def as_before() -> Iterator[None]:
+    before = machine()
+    yield
+    until(lambda: machine() == before, f"the machine is as it was: {before}, now {machine()}")
+
+
+def destroy_all(stack: Stack) -> None:
+    for view in stack.json("show", "topologies"):
+        stack.cli("destroy", view["name"], "--yes")
+
+
+@pytest.fixture
+def stack() -> Iterator[Stack]:
+    """A running one, which is the test's own."""
+    with running() as it:
+        yield it
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[Stack]:
+    """A running one for all tests of a file. As it is, for those that only ask and send packets."""
+    with running() as it:
+        yield it
+
+
+@pytest.fixture
+def reused(shared: Stack) -> Iterator[Stack]:
+    """`shared` without a topology, as each test finds and leaves it; whoever ends the daemon starts it again.
+
+    For files whose tests ask nothing of the past, such as generations: `stack = reused`.
+    """
+    shared.cli("up")
+    with as_before():
+        yield shared
+        destroy_all(shared)

@@ -1,0 +1,1 @@
+"""Runs real servers and clients of the intent database."""

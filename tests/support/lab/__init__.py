@@ -1,0 +1,1 @@
+"""Runs several hosts in namespaces."""

@@ -1,0 +1,1 @@
+"""Runs VMs in a lab, migrates them, and observes their traffic."""

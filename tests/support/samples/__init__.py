@@ -1,0 +1,1 @@
+"""Topologies and other data for tests that need no switch."""

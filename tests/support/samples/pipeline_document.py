@@ -1,0 +1,47 @@
+"""The sample topology of PIPELINE.md and the flows that it compiles to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import yaml
+
+import vswitchctl.pipeline
+from tests.support.paths import ROOT
+from tests.support.simulation.compiled import allocated
+from vswitchctl.compiler.compile import compile_topology
+from vswitchctl.model.flow import Flow, FlowKey, FlowValue, priority, table_id
+from vswitchctl.model.state import DesiredState, Facts
+from vswitchctl.model.topology import Topology
+from vswitchctl.pipeline.app import load_apps
+from vswitchctl.pipeline.decode import describe
+from vswitchctl.topology.lan_gateways import mark
+
+DOCUMENT = Path(vswitchctl.pipeline.__file__).with_name("PIPELINE.md")
+SAMPLE = ROOT / "tests/golden/pipeline/sample.yaml"
+
+
+def compiled(sample: Path, host: str = "", carried: frozenset[int] = frozenset()) -> DesiredState:
+    """The sample with ports of the numbers that the document says. carried: as in `Facts`."""
+    topology = Topology.model_validate(yaml.safe_load(sample.read_text()))
+    stored = allocated(topology)
+    ports = sorted(compile_topology(stored, Facts(host=host), load_apps()).ovs.ports)
+    others = frozenset(mark(topology.name, node) for node in topology.nodes)
+    facts = Facts(
+        {key: number for number, key in enumerate(ports, 1)},
+        host=host,
+        carried=carried,
+        heard=dict.fromkeys(ports, others),
+    )
+    return compile_topology(stored, facts, load_apps())
+
+
+def lines_of(flows: Iterable[tuple[FlowKey, FlowValue]]) -> list[tuple[int, str]]:
+    """(table, line) of each flow, in table and priority order."""
+    lines = []
+    for key, value in sorted(flows, key=lambda item: (table_id(item[0]), -priority(item[0]), item[0])):
+        said = describe(Flow(key, value))
+        match = f",{said.match_text}" if said.match_text else ""
+        lines.append((table_id(key), f"priority={said.priority}{match} actions={said.actions_text}"))
+    return lines

@@ -1,0 +1,112 @@
+"""Applies the NAT example with an outside network, and runs real clients and servers in it."""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.daemon.stack import Stack, run, until_pinged
+from tests.support.paths import TOPOLOGIES
+from tests.support.scenarios.outsiders import inside, outsider
+
+FILE = TOPOLOGIES / "nat.yaml"
+RED1, RED2, BLUE1, BLUE2 = "nat-red1", "nat-red2", "nat-blue1", "nat-blue2"
+FAR = "203.0.113.5"
+"""An address behind the site's router, on a line with an MTU of 1200."""
+
+SERVER = """
+import select, socket, sys
+with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams, socket.create_server(("", 80)) as streams:
+    datagrams.bind(("", 53))
+    answered = []
+    print("ready", flush=True)
+    while True:
+        ready, _, _ = select.select([streams, datagrams], [], [])
+        if streams in ready:
+            connection, (address, _) = streams.accept()
+            connection.sendall(f"{sys.argv[1]} saw {address}".encode())
+            connection.shutdown(socket.SHUT_WR)
+            answered.append(connection)  # close() would reset it, and that may overtake the answer
+        if datagrams in ready:
+            _, (address, port) = datagrams.recvfrom(100)
+            datagrams.sendto(f"{sys.argv[1]} saw {address}".encode(), (address, port))
+"""
+ASK = """
+import socket, sys
+for text in sys.argv[2:]:
+    address, port = text.split(":")
+    kind = socket.SOCK_DGRAM if port == "53" else socket.SOCK_STREAM
+    with socket.socket(socket.AF_INET, kind) as asking:
+        asking.settimeout(float(sys.argv[1]))
+        try:
+            asking.connect((address, int(port)))
+            asking.send(b"question")
+            print(asking.recv(100).decode())
+        except OSError as error:
+            print(type(error).__name__)
+"""
+
+
+def asks(namespace: str, *servers: str, patience: float = 5) -> list[str]:
+    """What each 'address:port' answers."""
+    return inside(sys.executable, "-c", ASK, str(patience), *servers, namespace=namespace).splitlines()
+
+
+@contextlib.contextmanager
+def server(namespace: str) -> Iterator[None]:
+    """One that says which address it sees."""
+    command = ["ip", "netns", "exec", namespace, sys.executable, "-c", SERVER, namespace]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout is not None and process.stdout.readline() == "ready\n"
+            yield
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
+def outside() -> Iterator[None]:
+    """The site's router, which has no route to anything inside, and a machine behind it."""
+    with outsider("isp", "wan-out", "198.51.100.1/24"):
+        run("ip", "netns", "add", "far")
+        try:
+            run(
+                "ip",
+                "-n",
+                "isp",
+                "link",
+                "add",
+                "far0",
+                "type",
+                "veth",
+                "peer",
+                "name",
+                "eth0",
+                "netns",
+                "far",
+            )
+            for namespace, device, address in (
+                ("isp", "far0", "203.0.113.1/24"),
+                ("far", "eth0", f"{FAR}/24"),
+            ):
+                inside("ethtool", "-K", device, "tx", "off", namespace=namespace)
+                inside("ip", "address", "add", address, "dev", device, namespace=namespace)
+                inside("ip", "link", "set", device, "up", "mtu", "1200", namespace=namespace)
+            inside("ip", "route", "add", "default", "via", "203.0.113.1", namespace="far")
+            inside("sysctl", "-qw", "net.ipv4.ip_forward=1", namespace="isp")
+            yield
+        finally:
+            run("ip", "netns", "del", "far")
+
+
+@pytest.fixture
+def translated(stack: Stack) -> Iterator[Stack]:
+    with outside():
+        stack.apply(FILE)
+        until_pinged(RED1, FAR, "the site's router has said its MAC")
+        yield stack
+        stack.cli("destroy", "nat", "--yes")

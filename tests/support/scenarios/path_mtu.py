@@ -1,0 +1,44 @@
+"""Checks that a sender learns the path MTU from its gateway."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.support.daemon.stack import ping, pings
+from tests.support.scenarios.outsiders import inside
+
+DESK, MIRROR = ("10.2.0.11", "fd00:2::11"), ("10.1.0.12", "fd00:1::12")
+GATEWAY, BRANCH = ("10.1.0.1", "fd00:1::1"), ("10.9.0.2", "fd00:9::2")
+VERSIONS = pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
+
+SINK = """
+import socket, sys
+family = socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET
+with socket.create_server((sys.argv[1], 80), family=family) as listening:
+    print("ready", flush=True)
+    taken, _ = listening.accept()
+    with taken:
+        print(sum(len(part) for part in iter(lambda: taken.recv(65536), b"")), flush=True)
+"""
+SOURCE = """
+import socket, sys
+with socket.create_connection((sys.argv[1], 80), timeout=20) as to:
+    to.sendall(bytes(int(sys.argv[2])))
+"""
+
+
+def learned(namespace: str, address: str) -> int:
+    """The MTU that a host knows of its way there, 0 where nobody has told it."""
+    found = re.search(r"\bmtu (\d+)", inside("ip", "route", "get", address, namespace=namespace))
+    return int(found[1]) if found else 0
+
+
+def learns_path_mtu(version: int) -> None:
+    """`store` is told by its gateway that a packet to `desk` is too large, and then gets through."""
+    said = ping("store", DESK[version], "-M", "do", "-s", "4000")
+    assert f"From {GATEWAY[version]}" in said, said
+    assert re.search(r"mtu ?= ?1500", said), said
+    assert learned("store", DESK[version]) == 1500
+    assert pings("store", DESK[version], "-M", "want", "-s", "4000"), "in fragments, which the sender makes"

@@ -1,0 +1,1 @@
+"""Interprets flows and policies without a switch, and generates random topologies."""

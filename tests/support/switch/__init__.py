@@ -1,0 +1,1 @@
+"""Runs private instances of Open vSwitch and the drivers, without a daemon."""

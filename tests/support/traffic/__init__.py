@@ -1,0 +1,1 @@
+"""Builds, sends and counts real packets."""

@@ -1,0 +1,1 @@
+"""Runs libvirt and real VMs on a private hypervisor."""
