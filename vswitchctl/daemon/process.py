@@ -1,9 +1,11 @@
-"""Settings of the daemon's process: memory allocator, garbage collector, switching of threads."""
+"""Sets up the daemon's process: memory allocator, garbage collector, thread switching and stack dumps."""
 
 from __future__ import annotations
 
 import ctypes
+import faulthandler
 import gc
+import signal
 import sys
 
 from vswitchctl import logs
@@ -35,10 +37,13 @@ def return_memory() -> None:
 
 
 def set_up(settings: Settings) -> None:
-    """Set up the memory allocator, the log and the switching of threads, before there are threads."""
+    """Set up the allocator, the log, the switching of threads and stack dumps, before there are threads."""
     return_memory()
     logs.set_up(settings.log_level, settings.log_format)
     sys.setswitchinterval(SWITCH_SECONDS)
+    # faulthandler writes from the signal handler itself, so the dump also works while Python is deadlocked.
+    # Source: https://docs.python.org/3/library/faulthandler.html
+    faulthandler.register(signal.SIGUSR1, all_threads=True)
 
 
 def after_imports() -> None:
