@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, settings
 from vswitchctl.time_scale import TIME_SCALE, scaled
 
 pytest.register_assert_rewrite("tests.support")
+pytest_plugins = ["tests.support.tiers"]
 
 # Who starts the tests in the background may have them ignore Ctrl-C, and all that they start: signal(7).
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
@@ -37,9 +38,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if report.failed:
-        from tests.support.lab_logs import last_warnings
+        from tests.support.diagnostics import failure_sections
 
-        report.sections[:0] = last_warnings()
+        report.sections[:0] = failure_sections()
     return report
 
 

@@ -21,6 +21,7 @@ import pytest
 
 from tests.support.api.rest import rest
 from tests.support.daemon import forked
+from tests.support.diagnostics import noted_on_failure
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.time_scale import scaled
 
@@ -181,9 +182,10 @@ def running() -> Iterator[Stack]:
         directory = Path(tempfile.mkdtemp(prefix="vs", dir="/tmp"))
         it = Stack(directory)
         try:
-            it.cli("up")
-            yield it
-            destroy_all(it)
+            with noted_on_failure():
+                it.cli("up")
+                yield it
+                destroy_all(it)
         finally:
             try:
                 it.cli("down", "--purge")

@@ -11,6 +11,7 @@ from typing import Any
 
 from tests.support.api.rest import rest
 from tests.support.daemon import forked
+from tests.support.diagnostics import add_failure_notes
 from tests.support.switch.instances import unique
 from vswitchctl.lab.lab import API_SOCKET, LABS, labs
 from vswitchctl.lab.machine import Machine
@@ -113,5 +114,7 @@ class Lab:
         return bool(views) and all(view["status"] == "in-sync" for view in views)
 
     def down(self) -> None:
+        if error := sys.exception():  # A `finally` block is cleaning up after a failure.
+            add_failure_notes(error)
         assert json.loads(self.ok("down", "--json")) == {"removed": self.name}
         assert not (LABS / self.name).exists()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from tests.support.daemon import forked
 from tests.support.daemon.stack import Stack, machine, run, until
+from tests.support.diagnostics import noted_on_failure
 from vswitchctl.time_scale import scaled
 
 HOSTS = ("hv1", "hv2", "hv3")
@@ -84,9 +85,10 @@ def three_hosts() -> Iterator[dict[str, Host]]:
             intent = f"unix:{found['hv1'].run_dir}/intent.sock" if found else ""
             found[name] = Host(directory / name, name, intent)
         first, *others = found.values()
-        first.cli("up")
-        each(others, "up")
-        yield found
+        with noted_on_failure():
+            first.cli("up")
+            each(others, "up")
+            yield found
     finally:
         each(found.values(), "down", "--purge")
         for name in (*HOSTS, "wire"):

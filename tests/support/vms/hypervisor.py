@@ -17,6 +17,7 @@ from typing import Any
 
 from tests.support.daemon import forked
 from tests.support.daemon.stack import Stack
+from tests.support.diagnostics import noted_on_failure
 from tests.support.paths import ROOT
 from tests.support.switch.instances import unique
 from tests.support.vms.console import Console
@@ -179,8 +180,9 @@ def hypervisor() -> Iterator[Hypervisor]:
     directory = Path(tempfile.mkdtemp(prefix="vm", dir="/tmp"))
     host = Hypervisor(directory)
     try:
-        host.start_libvirtd()
-        yield host
+        with noted_on_failure():
+            host.start_libvirtd()
+            yield host
     finally:
         host.close()
         shutil.rmtree(directory)

@@ -1,0 +1,137 @@
+"""Collects the logs and thread stacks of running daemons for the report of a failed test.
+
+The daemons are found through /proc, so the same code serves a single host, a hypervisor and a lab. The
+collection has to happen before the teardown, which deletes the logs.
+"""
+
+import contextlib
+import faulthandler
+import os
+import re
+import signal
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+from vswitchctl.time_scale import scaled
+
+MAX_LOG_LINES = 40
+MAX_WARNING_LINES = 8
+DUMP_TIMEOUT = scaled(3.0)
+POLL_INTERVAL = scaled(0.1)
+
+DAEMON_COMMAND = re.compile(rb"vswitchctl(\.cli\.main)?\0run\0")
+OVS_WARNING = re.compile(r"^.*\|(?:WARN|ERR|EMER)\|.*", re.M)
+
+
+def failure_sections():
+    """Return the title and text of each section that belongs in the report of a failure."""
+    processes = list(_test_processes())
+    sections = [*_logs(processes), *_daemon_stacks(processes)]
+    if threading.active_count() > 1:
+        sections.append(("Thread stacks of pytest", _own_stacks()))
+    return sections
+
+
+def add_failure_notes(error):
+    """Add the sections to an exception, for code that stops its daemons before pytest sees the exception."""
+    for title, text in failure_sections():
+        error.add_note(f"----- {title}\n{text}")
+
+
+@contextlib.contextmanager
+def noted_on_failure():
+    """Call `add_failure_notes` for an exception that leaves the block."""
+    try:
+        yield
+    except Exception as error:
+        add_failure_notes(error)
+        raise
+
+
+def _test_processes():
+    """Yield the /proc directory of each process of this test run.
+
+    Only scripts/isolated gives the run its own PID namespace. Without it, a daemon may belong to the user,
+    and must not receive a signal.
+    """
+    with contextlib.suppress(OSError):
+        if b"isolated\0--inside\0" in Path("/proc/1/cmdline").read_bytes():
+            yield from (entry for entry in Path("/proc").iterdir() if entry.name.isdigit())
+
+
+def _host_name(process):
+    """Return the name of the host that a process runs on, as far as its environment or mounts give one."""
+    if variable := re.search(rb"(?:^|\0)VSWITCHCTL_HOST=([^\0]+)", (process / "environ").read_bytes()):
+        return variable[1].decode()
+    file = process / "root/etc/hostname"
+    return file.read_text().strip() if file.exists() else "this host"
+
+
+def _open_logs(process):
+    """Yield the logs that a process has open, with the paths that the process itself uses."""
+    for descriptor in (process / "fd").iterdir():
+        with contextlib.suppress(OSError):  # The process has closed the file meanwhile.
+            path = descriptor.readlink()
+            if path.suffix == ".log" and path.is_absolute():
+                yield path
+                # A daemon that has crashed has no open file, but its database logs to the same directory.
+                yield path.with_name("daemon.log")
+
+
+def _logs(processes):
+    """Yield the end of each daemon's log, and the last warnings of each Open vSwitch program."""
+    seen_files = set()
+    for process in processes:
+        with contextlib.suppress(OSError):  # The process has ended meanwhile.
+            for path in _open_logs(process):
+                file = process / "root" / path.relative_to("/")
+                if not file.is_file() or (identity := file.stat()[1:3]) in seen_files:
+                    continue
+                seen_files.add(identity)
+                text = file.read_text(errors="replace")
+                if path.name == "daemon.log":
+                    title, lines = "End of", text.splitlines()[-MAX_LOG_LINES:]
+                else:
+                    title, lines = "Last warnings in", OVS_WARNING.findall(text)[-MAX_WARNING_LINES:]
+                if lines:
+                    yield f"{title} {path} on {_host_name(process)}", "\n".join(lines)
+
+
+def _daemon_stacks(processes):
+    for process in processes:
+        with contextlib.suppress(OSError):  # The process has ended meanwhile.
+            is_daemon = DAEMON_COMMAND.search((process / "cmdline").read_bytes())
+            if is_daemon and (process / "fd/2").is_file() and catches_dump_signal(process):
+                title = f"Thread stacks of the daemon on {_host_name(process)} (process {process.name})"
+                yield title, _dump_stacks(process)
+
+
+def catches_dump_signal(process):
+    """Return whether a process handles SIGUSR1. The signal would end a daemon of an older release."""
+    caught = re.search(r"^SigCgt:\s*(\w+)", (process / "status").read_text(), re.M)[1]  # proc(5)
+    return bool(int(caught, 16) >> (signal.SIGUSR1 - 1) & 1)
+
+
+def _dump_stacks(process):
+    """Make a daemon write its thread stacks to its log, and return them."""
+    with (process / "fd/2").open(errors="replace") as log:
+        log.seek(0, os.SEEK_END)
+        os.kill(int(process.name), signal.SIGUSR1)
+        stacks = ""
+        deadline = time.monotonic() + DUMP_TIMEOUT
+        while time.monotonic() < deadline:
+            time.sleep(POLL_INTERVAL)
+            addition = log.read()
+            if stacks and not addition:
+                break
+            stacks += addition
+    return stacks or "The daemon wrote no stacks. It may be stopped, or blocked in the kernel."
+
+
+def _own_stacks():
+    with tempfile.TemporaryFile("w+") as file:
+        faulthandler.dump_traceback(file, all_threads=True)
+        file.seek(0)
+        return file.read()

@@ -1,0 +1,64 @@
+"""A pytest plugin that puts each test into one tier, and splits a run into shards.
+
+The markers `quick`, `default` and `full` name the first tier that runs a test.
+`--tier` selects a tier together with the tiers before it. CONTRIBUTING.md says what belongs in each tier.
+"""
+
+import zlib
+
+import pytest
+
+TIERS = ("quick", "default", "full")
+
+QUICK_FOLDERS = ("unit", "golden", "compat")
+"""A test without a tier marker is `quick` in these folders, and `full` in all other folders."""
+
+
+def pytest_addoption(parser):
+    parser.addoption("--tier", choices=TIERS, default="full", help="Run this tier and the tiers before it.")
+    parser.addoption(
+        "--shard", type=parse_shard, metavar="N/COUNT", help="Run only the Nth of COUNT shares of the files."
+    )
+
+
+def parse_shard(text):
+    number, count = map(int, text.split("/"))
+    if not 1 <= number <= count:
+        raise ValueError(text)
+    return number, count
+
+
+def pytest_ignore_collect(collection_path, config):
+    if config.option.shard and collection_path.match("test_*.py"):
+        number, count = config.option.shard
+        if zlib.crc32(collection_path.name.encode()) % count != number - 1:
+            return True
+    return None
+
+
+def declared_tier(item):
+    """Return the tier that a marker names. The marker of a test overrides the marker of its file."""
+    return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), None)
+
+
+def folder_tier(item):
+    return "quick" if item.path.parent.name in QUICK_FOLDERS else "full"
+
+
+@pytest.hookimpl(tryfirst=True)  # `-m` must see the markers that are added here.
+def pytest_collection_modifyitems(config, items):
+    selected, deselected = [], []
+    for item in items:
+        tier = declared_tier(item)
+        if tier is None:
+            tier = folder_tier(item)
+            item.add_marker(tier)
+        if tier != "full" and item.get_closest_marker("alone"):
+            raise pytest.UsageError(
+                f"{item.nodeid} is in the {tier} tier, but has the marker `alone`. "
+                "A test that measures a rate or a time belongs in the full tier: add @pytest.mark.full."
+            )
+        is_selected = TIERS.index(tier) <= TIERS.index(config.option.tier)
+        (selected if is_selected else deselected).append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = selected
