@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from vswitchctl.errors import UserError
@@ -36,3 +37,27 @@ def enter(namespace: str) -> None:
             raise OSError(code, os.strerror(code), namespace)
     finally:
         os.close(handle)
+
+
+def runs_in(pid: int, namespace: str) -> bool:
+    """Check whether a process runs in the network namespace that has this name now.
+
+    Reading /proc/PID/ns/net of another user's process needs CAP_SYS_PTRACE (namespaces(7)), which the
+    systemd unit does not grant. Everyone may read /proc/PID/net, and Linux gives its files different inode
+    numbers in each network namespace (fs/proc/generic.c, proc_register). Linux reuses the numbers of a
+    namespace that has ended. That cannot cause a false match, because the process keeps its namespace alive.
+    """
+    with ThreadPoolExecutor(1) as thread:  # The thread stays in the namespace, so it must not be reused.
+        return thread.submit(_enter_and_compare, pid, namespace).result()
+
+
+def _enter_and_compare(pid: int, namespace: str) -> bool:
+    try:
+        enter(namespace)
+        return Path("/proc/thread-self/net/dev").samefile(f"/proc/{pid}/net/dev")
+    except (UserError, FileNotFoundError, ProcessLookupError):  # The namespace or the process is gone.
+        return False
+    except OSError as error:
+        if error.errno == errno.EINVAL:  # The name exists, but no namespace is mounted on it.
+            return False
+        raise

@@ -17,7 +17,6 @@ from vswitchctl.drivers.dnsmasq.instance import (
     KEEPER_PIDFILE,
     NAMES,
     OPTIONS,
-    READ_AGAIN,
     RESERVATIONS,
     RESOLVERS,
     SETTINGS,
@@ -73,8 +72,9 @@ class ServiceDriver:
                     _bring(Instance(self._directory / namespace), spec)
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
+            # With the lock held, the keeper of a former daemon cannot be in the middle of starting dnsmasq.
+            self._wake_keeper()
         self._running = {} if failures else services
-        self._wake_keeper()
         return failures
 
     @property
@@ -119,7 +119,7 @@ def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
 
 
 def _bring(instance: Instance, spec: ServiceSpec) -> None:
-    changed = instance.write(
+    instance.update(
         {
             RESERVATIONS: spec.reservations,
             OPTIONS: spec.options,
@@ -128,8 +128,3 @@ def _bring(instance: Instance, spec: ServiceSpec) -> None:
             SETTINGS: spec.settings,
         }
     )
-    if instance.pid is None or SETTINGS in changed:
-        instance.stop()
-        instance.start()
-    elif changed & READ_AGAIN:
-        instance.read_again()

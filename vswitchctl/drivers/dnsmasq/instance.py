@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.drivers.netns import NETNS_DIR, enter
-from vswitchctl.drivers.processes.pidfile import end_process, read_pid
+from vswitchctl.drivers.netns import enter, runs_in
+from vswitchctl.drivers.processes.pidfile import end_process, find_pids, read_pid
 from vswitchctl.errors import UserError
 from vswitchctl.time_scale import scaled
 
@@ -46,6 +46,13 @@ SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
 )
 READ_AGAIN: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """Files that a running dnsmasq reads again at SIGHUP: dnsmasq(8), NOTES."""
+
+LOADED: Final = "loaded"
+"""Marker file with the pid of the dnsmasq that has loaded the present files and holds no outdated lease.
+
+The marker is deleted before a file changes, and written after dnsmasq was started or told to reload. It is
+therefore missing if a daemon died between these steps, or if an older release started dnsmasq.
+"""
 
 _ROUTES_IPV6: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
 
@@ -78,13 +85,7 @@ class Instance:
     def pid(self) -> int | None:
         """Its process, None where it does not run in the namespace that has the name now."""
         pid = read_pid(self.pidfile, PROGRAM)
-        try:
-            here = pid and os.path.samestat(
-                Path(f"/proc/{pid}/ns/net").stat(), (NETNS_DIR / self.namespace).stat()
-            )
-        except OSError:  # also where it ends just now: proc(5) refuses its namespaces then
-            return None
-        return pid if here else None
+        return pid if pid is not None and runs_in(pid, self.namespace) else None
 
     @property
     def wanted(self) -> bool:
@@ -100,29 +101,73 @@ class Instance:
         except FileNotFoundError:
             return ""
 
-    def write(self, files: Mapping[str, str]) -> frozenset[str]:
-        """Write its files; returns the names of those that differed. Raises OSError."""
-        user = _user()
-        if not self.directory.exists():
-            self.directory.mkdir(mode=0o750, parents=True)
-            os.chown(self.directory, -1, user.pw_gid)
-        changed = set[str]()
-        for name, text in files.items():
-            path = self.directory / name
-            if path.exists() and path.read_text() == text:
-                continue
-            draft = path.with_name(f".{name}")
-            draft.write_text(text)
-            draft.chmod(0o640)
-            os.chown(draft, -1, user.pw_gid)
-            draft.replace(path)
-            changed.add(name)
-        return frozenset(changed)
+    def update(self, files: Mapping[str, str]) -> None:
+        """Write the files, and start, restart or reload dnsmasq so that it serves them.
+
+        Raises UserError if dnsmasq does not start, and OSError if a file cannot be written.
+        """
+        self._prepare_directory()
+        changed = {name: text for name, text in files.items() if self._read(name) != text}
+        pid = self.pid
+        must_start = pid is None or self._read(LOADED) != str(pid) or self._needs_restart(changed)
+        if not must_start and not changed:
+            return
+        (self.directory / LOADED).unlink(missing_ok=True)
+        for name, text in changed.items():
+            self._write(name, text)
+        if pid is None or must_start:
+            self.start()
+            return
+        if changed.keys() & READ_AGAIN:
+            os.kill(pid, signal.SIGHUP)
+        self._write(LOADED, str(pid))
+
+    def _needs_restart(self, changed: Mapping[str, str]) -> bool:
+        """Check whether a reload is not enough for these new contents of files.
+
+        dnsmasq keeps its leases in memory, and SIGHUP ends none of them (dnsmasq 2.90, src/lease.c,
+        lease_update_from_configs). A lease keeps its name in DNS, withholds its address from another client
+        (src/rfc2131.c, DHCPDISCOVER; src/rfc3315.c, check_address), and is renewed in DHCPv6 whatever the
+        reservation says (src/rfc3315.c, DHCP6RENEW). So dnsmasq must restart if a reservation is changed or
+        deleted.
+        """
+        if SETTINGS in changed:
+            return True
+        if RESERVATIONS not in changed:
+            return False
+        former_lines = (self._read(RESERVATIONS) or "").splitlines()
+        return not set(former_lines) <= set(changed[RESERVATIONS].splitlines())
+
+    def _prepare_directory(self) -> None:
+        """Create the directory or correct its mode, so that dnsmasq can read it whatever the umask is."""
+        self.directory.mkdir(mode=0o700, exist_ok=True)
+        os.chown(self.directory, -1, _user().pw_gid)
+        self.directory.chmod(0o750)
+
+    def _read(self, name: str) -> str | None:
+        try:
+            return (self.directory / name).read_text()
+        except FileNotFoundError:
+            return None
+
+    def _write(self, name: str, text: str) -> None:
+        draft = self.directory / f".{name}"
+        draft.write_text(text)
+        draft.chmod(0o640)
+        os.chown(draft, -1, _user().pw_gid)
+        draft.replace(self.directory / name)
 
     def start(self) -> None:
-        """Start it; returns once it serves. Raises UserError with what it says where it does not start."""
+        """Start dnsmasq in place of any earlier process, and return once it serves.
+
+        Raises UserError with the message of dnsmasq if it does not start.
+        """
+        program = find_dnsmasq()
+        self.stop()
+        self._prepare_directory()
         with ThreadPoolExecutor(1) as thread:  # a network namespace belongs to a thread, and this one ends
-            thread.submit(self._start, find_dnsmasq()).result()
+            thread.submit(self._start, program).result()
+        self._write(LOADED, str(self.pid))
 
     def _start(self, program: str) -> None:
         enter(self.namespace)
@@ -154,15 +199,14 @@ class Instance:
             said = done.stderr.strip().splitlines() or [f"exit code {done.returncode}"]
             raise UserError(f"dnsmasq does not start: {said[-1].removeprefix('dnsmasq: ')}")
 
-    def read_again(self) -> None:
-        """Have it read reservations and names again."""
-        pid = self.pid
-        if pid is not None:
-            os.kill(pid, signal.SIGHUP)
-
     def stop(self) -> None:
-        """End it, also one in a former namespace."""
+        """End dnsmasq, even if it runs in a namespace that was deleted."""
         pid = read_pid(self.pidfile, PROGRAM)
+        if self.pidfile.exists() and self._read(LOADED) is None:
+            # An older release may have started several processes, of which the pidfile names only the last.
+            for other_pid in find_pids(self.pidfile, PROGRAM):
+                if other_pid != pid and runs_in(other_pid, self.namespace):
+                    end_process(other_pid)
         if pid is not None:
             end_process(pid)
 
@@ -177,6 +221,7 @@ class Instance:
 def held(directory: Path) -> Iterator[None]:
     """Hold the lock on the directory, without which no instance is started or ended."""
     directory.mkdir(mode=0o711, parents=True, exist_ok=True)
+    directory.chmod(0o711)  # mkdir applies the umask, and dnsmasq must reach its files as another user.
     lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)

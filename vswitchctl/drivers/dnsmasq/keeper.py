@@ -61,6 +61,10 @@ class Keeper:
         """Start it where it has ended, and watch it."""
         name = instance.namespace
         pid = instance.pid
+        if pid is None:
+            # The daemon holds the lock while it restarts dnsmasq. Such a restart must not count as a crash.
+            with held(self._directory):
+                pid = instance.pid
         if pid is not None and self._watched.get(name, (0, 0))[0] == pid:
             return
         self._forget(name)

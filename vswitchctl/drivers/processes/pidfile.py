@@ -32,6 +32,19 @@ def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
     return pid if _shows([os.fsdecode(argument) for argument in arguments], program, pidfile) else None
 
 
+def find_pids(pidfile: Path, program: str) -> list[int]:
+    """Return all processes of `program` that were started with this pidfile, whichever pid it holds now."""
+    pids = []
+    for entry in Path("/proc").glob("[0-9]*"):
+        try:
+            arguments = (entry / "cmdline").read_bytes().split(b"\0")
+        except (FileNotFoundError, ProcessLookupError):
+            continue
+        if _shows([os.fsdecode(argument) for argument in arguments], program, pidfile):
+            pids.append(int(entry.name))
+    return pids
+
+
 def _shows(arguments: list[str], program: str, pidfile: Path) -> bool:
     name = Path(arguments[0]).name
     if name == program:
