@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import fcntl
@@ -66,7 +67,9 @@ def _mount(source: str, target: str, flags: int) -> None:
 
 def prepare_netns_dir() -> None:
     """Make NETNS_DIR a shared mount, as ip-netns(8) does: an unmount must reach every mount namespace."""
-    NETNS_DIR.mkdir(mode=0o755, parents=True, exist_ok=True)
+    with contextlib.suppress(FileExistsError):
+        NETNS_DIR.mkdir(parents=True)
+        NETNS_DIR.chmod(0o755)  # Other programs and users share this directory, whatever our umask is.
     lock = os.open(NETNS_DIR, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         # ip-netns takes the same lock: in a directory mounted twice, a lower mount would outlive its name.
