@@ -12,6 +12,7 @@ from typing import Any
 from tests import forked
 from tests.dataplane.instances import unique
 from tests.rest import rest
+from tests.support.service_limits import confining
 from vswitchctl.lab.lab import API_SOCKET, LABS, labs
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.views import LabView
@@ -28,7 +29,7 @@ class Lab:
     def call(self, verb: str, *arguments: str, given: str = "") -> subprocess.CompletedProcess[str]:
         """Whatever its exit code."""
         command = ("lab", verb, self.name, *arguments)
-        return forked.run(command, os.environ, Path.cwd(), scaled(280), given)
+        return forked.run(command, confining(os.environ), Path.cwd(), scaled(280), given)
 
     def ok(self, verb: str, *arguments: str) -> str:
         done = self.call(verb, *arguments)
@@ -39,7 +40,8 @@ class Lab:
         """`lab up`, on its way."""
         command = [sys.executable, "-m", "vswitchctl.cli.main", "lab", "up", str(self.file)]
         argv = [*command, "--name", self.name, *options]
-        return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        env = confining(os.environ)
+        return subprocess.Popen(argv, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def up(self, *options: str) -> None:
         with self.starting(*options) as command:
@@ -61,7 +63,7 @@ class Lab:
         machine = self.machine(host).pid
         if machine is None:
             return subprocess.CompletedProcess(argv, 1, "", f"{host} is off\n")
-        env = {**os.environ, "PATH": self._path}
+        env = {**confining(os.environ), "PATH": self._path}
         if argv[0] == "vswitchctl":
             return forked.run(argv[1:], env, Path.cwd(), scaled(120), place=machine)
         kinds = ("--mount", "--uts", "--ipc", "--net", "--pid", f"--wdns={Path.cwd()}")

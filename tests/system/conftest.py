@@ -21,6 +21,7 @@ import pytest
 
 from tests import forked
 from tests.rest import rest
+from tests.support.service_limits import confining
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.time_scale import scaled
 
@@ -93,7 +94,7 @@ class Stack:
         self.run_dir = directory / "run"
         self.state_dir = directory / "state"
         self.env = {
-            **os.environ,
+            **confining(os.environ),
             "VSWITCHCTL_RUN_DIR": str(self.run_dir),
             "VSWITCHCTL_STATE_DIR": str(self.state_dir),
         }

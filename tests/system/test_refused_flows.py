@@ -44,7 +44,7 @@ def test_a_flow_that_the_switch_refuses_is_refused_before_anything_is_made(
     stack.apply(odd)  # without the app all is well
     stack.cli("down")
     packages = install(tmp_path / "packages", BAD_PORT)
-    stack.env["PYTHONPATH"] = os.pathsep.join(filter(None, [packages, os.environ.get("PYTHONPATH")]))
+    stack.env["PYTHONPATH"] = os.pathsep.join(filter(None, [packages, stack.env.get("PYTHONPATH")]))
     stack.cli("up")
 
     # It was stored before the app came: the switch refuses its flow, and doctor says which and why.

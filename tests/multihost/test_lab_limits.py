@@ -1,0 +1,11 @@
+"""The daemons of the tests' lab hosts run under the limits of the systemd unit."""
+
+from __future__ import annotations
+
+from tests.multihost.labs import Lab
+from tests.support.service_limits import assert_confined
+
+
+def test_the_daemon_of_every_host_is_confined(lab: Lab) -> None:
+    for host in ("hv1", "hv2", "hv3"):
+        assert_confined(lab.machine(host).processes()["daemon"])
