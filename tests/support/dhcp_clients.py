@@ -1,0 +1,109 @@
+"""DHCP, DHCPv6 and DNS clients that send real packets from a namespace and never release a lease."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import struct
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import IPv6Address
+
+from vswitchctl.drivers.netns import enter
+from vswitchctl.time_scale import scaled
+
+REPLY_TIMEOUT = scaled(10.0)
+RETRY_INTERVAL = 0.5
+
+# These numbers are from RFC 8415, sections 7 and 21.
+SOLICIT, REQUEST, RENEW = 1, 3, 5
+CLIENT_ID, SERVER_ID, IA_NA, IA_ADDRESS = 1, 2, 3, 5
+ALL_SERVERS, CLIENT_PORT, SERVER_PORT = "ff02::1:2", 546, 547
+
+
+def _output(namespace: str, *command: str) -> str:
+    done = subprocess.run(
+        ["ip", "netns", "exec", namespace, *command],
+        capture_output=True, text=True, timeout=scaled(60), check=False,
+    )  # fmt: skip
+    return done.stdout + done.stderr
+
+
+def lease_ipv4(namespace: str) -> str | None:
+    """Return the address that udhcpc obtains, or None if it obtains none."""
+    options = ("-f", "-n", "-q", "-t", f"{REPLY_TIMEOUT:.0f}", "-T", "1", "-s", "/bin/true")
+    match = re.search(
+        r"lease of (\S+) obtained", _output(namespace, "busybox", "udhcpc", "-i", "eth0", *options)
+    )
+    return match[1] if match else None
+
+
+def resolve(namespace: str, name: str, server: str) -> str:
+    """Return the IPv4 address of a name, or 'NXDOMAIN'."""
+    output = _output(namespace, "busybox", "nslookup", "-type=a", name, server)
+    match = re.search(r"NXDOMAIN|^Name:.*\nAddress: (\S+)", output, re.MULTILINE)
+    assert match, output
+    return match[1] or match[0]
+
+
+class Dhcp6Client:
+    """A DHCPv6 client with a DUID of its own."""
+
+    def __init__(self, namespace: str) -> None:
+        self._namespace = namespace
+        self._duid = struct.pack("!H", 4) + os.urandom(16)  # DUID-UUID, RFC 6355
+        self._server_id = b""
+
+    def lease(self) -> str | None:
+        """Solicit and request an address. Return None if the server offers none."""
+        offered = self._exchange(SOLICIT, None)
+        return offered and self._exchange(REQUEST, offered)
+
+    def renew(self, address: str) -> str | None:
+        """Return the address if the server extends its lease, and None if the server refuses."""
+        return self._exchange(RENEW, address)
+
+    def _exchange(self, message_type: int, address: str | None) -> str | None:
+        wanted = _option(IA_ADDRESS, IPv6Address(address).packed + bytes(8)) if address else b""
+        message = bytes([message_type]) + os.urandom(3) + _option(CLIENT_ID, self._duid)
+        message += _option(IA_NA, struct.pack("!III", 1, 0, 0) + wanted)
+        if message_type != SOLICIT:
+            message += _option(SERVER_ID, self._server_id)
+        with ThreadPoolExecutor(1) as thread:
+            options = _parse_options(thread.submit(self._send, message).result()[4:])
+        self._server_id = options[SERVER_ID]
+        granted = _parse_options(options.get(IA_NA, b"")[12:]).get(IA_ADDRESS)
+        if granted is None or granted[20:24] == bytes(4):  # A valid lifetime of 0 withdraws the address.
+            return None
+        return str(IPv6Address(granted[:16]))
+
+    def _send(self, message: bytes) -> bytes:
+        """Send the message until its reply arrives, and return the reply."""
+        enter(self._namespace)
+        deadline = time.monotonic() + REPLY_TIMEOUT
+        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as client:
+            client.bind(("::", CLIENT_PORT))
+            client.settimeout(RETRY_INTERVAL)
+            while time.monotonic() < deadline:
+                client.sendto(message, (ALL_SERVERS, SERVER_PORT, 0, socket.if_nametoindex("eth0")))
+                try:
+                    while (reply := client.recv(1500))[1:4] != message[1:4]:
+                        pass
+                except TimeoutError:
+                    continue
+                return reply
+        raise AssertionError(f"no DHCPv6 reply reached {self._namespace}")
+
+
+def _option(code: int, value: bytes) -> bytes:
+    return struct.pack("!HH", code, len(value)) + value
+
+
+def _parse_options(data: bytes) -> dict[int, bytes]:
+    options = {}
+    while data:
+        code, length = struct.unpack_from("!HH", data)
+        options[code], data = data[4 : 4 + length], data[4 + length :]
+    return options
