@@ -7,6 +7,7 @@ from pathlib import Path
 from tests.support.dhcp_clients import lease_ipv4, resolve
 from tests.support.dhcp_network import GATEWAY, SERVICES, apply_endpoints, dnsmasq_pids, service_directory
 from tests.system.conftest import Stack, kill, reused, run, until
+from vswitchctl.drivers.processes.restart_log import RestartLog
 
 stack = reused
 
@@ -51,6 +52,7 @@ def test_an_upgrade_repairs_what_an_older_release_left(stack: Stack, tmp_path: P
     directory.chmod(0o700)
     run(*command)
     run(*command, "--port=0")
+    RestartLog(SERVICES).add("dnsmasq of leases/networks/web", "journalctl", "Address already in use")
     assert len(dnsmasq_pids()) == 2
     assert resolve("web1", "web1.web.internal", GATEWAY) == "NXDOMAIN"
 

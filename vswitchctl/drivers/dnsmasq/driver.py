@@ -15,6 +15,7 @@ from vswitchctl.drivers.dnsmasq.instance import (
     DIRECTORY,
     KEEPER,
     KEEPER_PIDFILE,
+    LOG_COMMAND,
     NAMES,
     OPTIONS,
     RESERVATIONS,
@@ -24,6 +25,7 @@ from vswitchctl.drivers.dnsmasq.instance import (
     end_keeper,
     held,
     instances,
+    process_name,
 )
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
@@ -72,10 +74,19 @@ class ServiceDriver:
                     _bring(Instance(self._directory / namespace), spec)
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
+            self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
             # With the lock held, the keeper of a former daemon cannot be in the middle of starting dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
+
+    def _log_recoveries(self, served_networks: set[Owner]) -> None:
+        """Record a successful start if the keeper's last attempt failed, so that `doctor` drops its error."""
+        log = RestartLog(self._directory)
+        last_failures = {restart.process: restart.failure for restart in log.read()}
+        for name in sorted(process_name(owner.text) for owner in served_networks):
+            if last_failures.get(name):
+                log.add(name, LOG_COMMAND)
 
     @property
     def _keeper_runs(self) -> bool:

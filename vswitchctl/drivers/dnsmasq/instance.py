@@ -39,6 +39,9 @@ KEEPER: Final = "vswitchctl.drivers.dnsmasq.keeper"
 KEEPER_PIDFILE: Final = "keeper.pid"
 """The process that starts instances again."""
 
+LOG_COMMAND: Final = "journalctl -t dnsmasq"
+"""The command that shows the messages of dnsmasq."""
+
 START_SECONDS: Final = scaled(20.0)
 
 SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
@@ -235,6 +238,11 @@ def instances(directory: Path) -> tuple[Instance, ...]:
     if not directory.exists():
         return ()
     return tuple(Instance(path) for path in sorted(directory.iterdir()) if path.is_dir())
+
+
+def process_name(owner: str) -> str:
+    """Return the name under which the restart log lists the dnsmasq of a network."""
+    return f"dnsmasq of {owner}"
 
 
 def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.dnsmasq.dns_relay import Relay
-from vswitchctl.drivers.dnsmasq.instance import Instance, held, instances
+from vswitchctl.drivers.dnsmasq.instance import LOG_COMMAND, Instance, held, instances, process_name
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.time_scale import scaled
@@ -93,12 +93,12 @@ class Keeper:
             if not instance.wanted:
                 return None
             if instance.pid is None:
-                name, failure = f"dnsmasq of {instance.owner}", ""
+                name, failure = process_name(instance.owner), ""
                 try:
                     instance.start()
                 except (VswitchctlError, OSError) as error:
                     failure = str(error)
-                self._log.add(name, "journalctl -t dnsmasq", failure)
+                self._log.add(name, LOG_COMMAND, failure)
             return instance.pid
 
     def _ended(self, name: str) -> None:
@@ -118,7 +118,7 @@ class Keeper:
         try:
             self._relays[instance.namespace] = await Relay.open(instance.directory)
         except (VswitchctlError, OSError) as error:
-            self._log.add(f"DNS relay of {instance.owner}", "journalctl -t dnsmasq", str(error))
+            self._log.add(f"DNS relay of {instance.owner}", LOG_COMMAND, str(error))
 
 
 if __name__ == "__main__":
