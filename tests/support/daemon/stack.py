@@ -22,6 +22,7 @@ import pytest
 from tests.support.api.rest import rest
 from tests.support.daemon import forked
 from tests.support.diagnostics import noted_on_failure
+from tests.support.service_limits import confining
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.time_scale import scaled
 
@@ -92,7 +93,7 @@ class Stack:
         self.run_dir = directory / "run"
         self.state_dir = directory / "state"
         self.env = {
-            **os.environ,
+            **confining(os.environ),
             "VSWITCHCTL_RUN_DIR": str(self.run_dir),
             "VSWITCHCTL_STATE_DIR": str(self.state_dir),
         }
