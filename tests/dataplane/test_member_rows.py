@@ -22,6 +22,8 @@ from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.load import load_text
 from vswitchctl.vms.membership import Membership
 
+pytestmark = pytest.mark.default
+
 SITE = """
 name: site
 hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.meter import OURS, meter_id
@@ -13,6 +15,8 @@ from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.meters import bits, meter_text, packets
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import Table
+
+pytestmark = pytest.mark.default
 
 NEXT = Table(110, "next", sets=frozenset({"meter"}), next=frozenset({"end"}), matches=frozenset({"out_port"}))
 END = Table(120, "end", sets=frozenset({"output"}), matches=frozenset({"out_port"}))

@@ -21,6 +21,8 @@ from vswitchctl.drivers.netlink.requests import GROUPS
 from vswitchctl.model.plan import Action, Change, Kind
 from vswitchctl.model.state import VethEnd, VethSpec
 
+pytestmark = pytest.mark.default
+
 
 @pytest.fixture
 def web(host: Host) -> str:

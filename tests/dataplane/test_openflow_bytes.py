@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import pytest
+
 from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.flow import Flow, FlowTable
@@ -28,6 +30,8 @@ from vswitchctl.pipeline.registers import (
     Bits,
 )
 from vswitchctl.pipeline.tables import Table
+
+pytestmark = pytest.mark.default
 
 EVERYTHING = frozenset(FIELDS) | frozenset(REGISTERS)
 SETS = EVERYTHING | {"output", "queue", "conjunction", "controller", "ct", "ct_clear", "learn:learned"}

@@ -17,6 +17,8 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.state import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.reconcile.plan import difference
 
+pytestmark = pytest.mark.default
+
 WAIT = 60.0
 
 

@@ -23,6 +23,8 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.punt import Opcode, PacketIn
 
+pytestmark = pytest.mark.default
+
 SECONDS = 20
 STRANGER, OUTSIDE = "02:00:00:00:00:66", "02:00:00:00:00:99"
 ENDS = ("web:eth0", "open:eth0", "wan")

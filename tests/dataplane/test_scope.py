@@ -18,6 +18,8 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import WholeIntent
 from vswitchctl.model.topology import Topology
 
+pytestmark = pytest.mark.default
+
 SECONDS = 60
 """Until a wait counts as failed; nothing here takes this long."""
 

@@ -19,6 +19,8 @@ from vswitchctl.intent.server import schema_path
 from vswitchctl.model.access import NewToken, Role
 from vswitchctl.pki.tokens import TokenService
 
+pytestmark = pytest.mark.default
+
 SECONDS = 60
 
 Open = Callable[[], IntentDatabase]

@@ -15,6 +15,8 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.unixctl import Unixctl
 
+pytestmark = pytest.mark.default
+
 FORMER, NEXT = 7, 8
 """Conntrack zones: each is as the table of another host."""
 

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.stack import Stack, run
+
+pytestmark = pytest.mark.default
 
 TWO = """
 name: two

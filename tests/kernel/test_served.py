@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.stack import Stack, run, until, until_addressed
 from tests.support.scenarios.dhcp import answer, leased
+
+pytestmark = pytest.mark.default
 
 TOPOLOGY = """
 name: served

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import product
 
+import pytest
+
 from tests.support.daemon.stack import until
 from tests.support.migration.guests import HYPERVISORS, GuestLab
 
@@ -80,6 +82,7 @@ def echo(talk: subprocess.Popen[str], line: str) -> None:
     assert talk.stdout.readline() == line, talk.communicate()[0]
 
 
+@pytest.mark.default
 def test_it_keeps_its_address_its_name_and_its_connections(hosts: GuestLab) -> None:
     with joined(hosts, "joined", "52:54:00:aa:00:07") as address:
         until(lambda: resolves(hosts, "joined", address), "its name is known there")

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
+from tests.support.daemon.service_limits import assert_confined
 from tests.support.lab.labs import Lab
-from tests.support.service_limits import assert_confined
+
+pytestmark = pytest.mark.default
 
 
 def test_the_daemon_of_every_host_is_confined(lab: Lab) -> None:

@@ -82,6 +82,7 @@ def show(page: Page, address: str) -> None:
     page.evaluate("address => { location.hash = address }", address)
 
 
+@pytest.mark.default
 def test_hosts_are_drawn_with_what_is_on_them(page: Page) -> None:
     assert set(drawn(page, ".host")) == {"host:hv1", "host:hv2", "host:hv3"}
     on_hv1 = set(drawn(page, "[host = 'hv1']"))
@@ -116,6 +117,7 @@ def test_a_part_of_a_mac_finds_its_endpoint(page: Page, lab: Lab) -> None:
     assert drawn(page, ".selected") == [f"{NAME}/blue-3"]
 
 
+@pytest.mark.default
 def test_the_path_lights_up_or_the_rule_that_drops(page: Page, lab: Lab) -> None:
     def is_direct() -> bool:
         view = trace(lab, "hv1", "red-1", "red-3")
@@ -164,6 +166,7 @@ def test_an_edit_shows_findings_at_their_lines_and_pairs_that_lose_contact(page:
     expect(page.get_by_role("button", name="Apply")).to_be_visible()
 
 
+@pytest.mark.default
 def test_text_of_users_stays_text(page: Page) -> None:
     show(page, "find/%3Cimg%20src%3Dx%20onerror%3Dalert(1)%3E")
     expect(page.locator("#panel h2")).to_contain_text("<img src=x")

@@ -75,6 +75,7 @@ def web(stack: Stack, tmp_path: Path) -> Iterator[tuple[Stack, Path]]:
     yield stack, file
 
 
+@pytest.mark.default
 @pytest.mark.parametrize("version", [0, 1], ids=["IPv4", "IPv6"])
 def test_the_web_is_served_to_its_clients_and_nothing_else_is(web: tuple[Stack, Path], version: int) -> None:
     with server("web", 80, 8050, 8200), server("client", 80), server("other", 80):

@@ -7,15 +7,17 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.stack import Stack, reused, until, until_addressed
-from tests.support.dhcp_clients import Dhcp6Client, lease_ipv4, resolve
-from tests.support.dhcp_network import (
+from tests.support.scenarios.dhcp_network import (
     GATEWAY,
     apply_endpoints,
     dnsmasq_pids,
     service_directory,
     write_topology,
 )
+from tests.support.traffic.dhcp_clients import Dhcp6Client, lease_ipv4, resolve
 
 stack = reused
 
@@ -24,6 +26,7 @@ def leases(namespace: str) -> tuple[str | None, str | None]:
     return lease_ipv4(namespace), Dhcp6Client(namespace).lease()
 
 
+@pytest.mark.default
 def test_a_replacement_gets_the_addresses_of_its_predecessor(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, old=11)
     assert leases("old") == ("10.1.0.11", "fd00:1::11")
@@ -54,6 +57,7 @@ def test_a_former_ipv6_address_is_not_renewed(stack: Stack, tmp_path: Path) -> N
     assert client.lease() == "fd00:1::21"
 
 
+@pytest.mark.default
 def test_the_name_of_a_deleted_endpoint_stops_resolving(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, old=11, other=12)
     assert lease_ipv4("old") == "10.1.0.11"

@@ -53,6 +53,7 @@ def test_an_example_does_what_it_says_and_leaves_nothing(stack: Stack, file: Pat
     assert stack.vsctl("list-br") == ""
 
 
+@pytest.mark.default
 def test_all_examples_live_side_by_side(stack: Stack) -> None:
     for file in EXAMPLES:
         stack.apply(file)

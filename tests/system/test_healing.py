@@ -100,6 +100,7 @@ def applied(stack: Stack) -> Stack:
     return stack
 
 
+@pytest.mark.default
 def test_every_damage_by_hand_is_made_good(applied: Stack) -> None:
     topology = load(FILE).require()
     for damage in DAMAGES:

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.stack import Stack, until
 from tests.support.scenarios.acl import SILENCE, apply_lan, example, pings
+
+pytestmark = pytest.mark.default
 
 
 def test_what_was_comes_back(stack: Stack, tmp_path: Path) -> None:

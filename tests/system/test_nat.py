@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from tests.support.api.metrics import Scrape
@@ -33,6 +34,7 @@ __all__ = ["translated"]
 stack = reused
 
 
+@pytest.mark.default
 def test_tenants_with_the_same_addresses_share_the_way_out_and_in(translated: Stack) -> None:
     with server("far"), server(RED1), server(BLUE1):
         clients = {

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.daemon.service_limits import assert_confined, confining
 from tests.support.daemon.stack import Stack, as_before, kill, run, until
-from tests.support.service_limits import assert_confined, confining
 
 PRELUDE = """
 import ctypes, errno, os, socket, sys
@@ -29,6 +29,7 @@ def run_as_daemon(directory: Path, code: str, *wrapper: str) -> str:
     return run(*wrapper, sys.executable, str(script), "run", env=confining(os.environ)).strip()
 
 
+@pytest.mark.default
 def test_the_daemon_is_confined_and_stays_so_after_a_restart(stack: Stack) -> None:
     assert_confined(stack.daemon_pid())
     stack.cli("restart")

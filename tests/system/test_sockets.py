@@ -7,8 +7,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.stack import Stack
 from tests.support.paths import TOPOLOGIES
+
+pytestmark = pytest.mark.default
 
 CONNECT = """
 import json, os, socket, sys

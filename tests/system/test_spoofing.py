@@ -221,6 +221,7 @@ def honest(me: Host) -> dict[str, bytes]:
     }  # fmt: skip
 
 
+@pytest.mark.default
 def test_a_host_sends_as_itself_and_as_nobody_else(edge: Stack) -> None:
     assert delivered(HOST, honest(HOST)) == set(honest(HOST))
     attacks = {**poison(HOST, SERVER), **pose(HOST, SERVER), **rogue(HOST)}
@@ -228,6 +229,7 @@ def test_a_host_sends_as_itself_and_as_nobody_else(edge: Stack) -> None:
     assert delivered(HOST, attacks) == set()
 
 
+@pytest.mark.default
 def test_without_port_security_the_same_frames_get_through(edge: Stack) -> None:
     """Which is what shows that the test before it is one."""
     attacks = {**poison(FREE, SERVER), **pose(FREE, SERVER), **rogue(FREE), **honest(FREE)}
@@ -352,6 +354,7 @@ def test_answers_are_right_and_a_conflict_is_told_to_the_newcomer_alone(edge: St
     assert not answers(HOST, pair), "an address that may move is not answered for"
 
 
+@pytest.mark.default
 def test_tenants_with_the_same_addresses_get_their_own_answers(edge: Stack) -> None:
     blue = Host("ed-blue1", HOST.mac, HOST.ip, HOST.ip6)
     for host, mac in ((HOST, VICTIM.mac), (blue, "02:00:00:00:b7:09")):

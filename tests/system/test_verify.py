@@ -124,6 +124,7 @@ def web(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
     yield stack
 
 
+@pytest.mark.default
 def test_a_flow_by_hand_that_drops_and_one_that_allows_are_named(web: Stack) -> None:
     web.ofctl("add-flow", "br-web", "table=90,priority=65535,tcp,tcp_dst=80,actions=drop")
     done = web.call("verify", "web-acl")
@@ -151,6 +152,7 @@ def test_a_flow_by_hand_that_drops_and_one_that_allows_are_named(web: Stack) -> 
     )
 
 
+@pytest.mark.default
 def test_a_leak_between_tenants_is_a_counterexample(stack: Stack) -> None:
     stack.apply(TOPOLOGIES / "two-tenants.yaml")
     red, blue = port_of(stack, "br-a", "red-web1:eth0"), port_of(stack, "br-a", "blue-web1:eth0")

@@ -124,6 +124,7 @@ def test_a_path_too_long_for_a_socket_says_so(path: Path) -> None:
         bind_socket(path.parent / ("x" * SOCKET_PATH_MAX))
 
 
+@pytest.mark.default  # It needs root.
 def test_another_user_is_refused_even_on_an_open_socket(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(PeerCheckedProtocol, "allowed", frozenset({os.geteuid() + 1}))
     with running(new_server(path)), http_client(path) as http:

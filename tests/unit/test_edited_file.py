@@ -42,6 +42,7 @@ def edited(text: str, random: Random) -> str:
     return text[:place] + random.choice(FRAGMENTS) + text[place + random.randrange(3) :]
 
 
+@pytest.mark.full  # It is too slow for the other tiers.
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(0, 1 << 32))
 def test_an_edited_file_is_read_as_the_whole_is(seed: int) -> None:

@@ -54,6 +54,7 @@ def test_what_long_work_made_is_not_looked_at_again(monkeypatch: pytest.MonkeyPa
         gc.unfreeze()
 
 
+@pytest.mark.full  # It is too slow for the other tiers.
 def test_cycles_that_were_there_during_a_pause_are_freed_in_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each change of a topology leaves some: those of its request."""
     monkeypatch.setattr(gc_pause, "LONG", 0.0)

@@ -158,6 +158,7 @@ def answered(
     return asyncio.run(ask())
 
 
+@pytest.mark.full  # It asserts a time.
 def test_a_caller_is_answered_at_the_end_of_the_pass_that_settles_it(
     operations: Operations, passes: Passes
 ) -> None:

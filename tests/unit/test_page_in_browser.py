@@ -19,6 +19,8 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.time_scale import scaled
 
+pytestmark = pytest.mark.default  # These tests need Chromium.
+
 CHROMIUM = "/usr/bin/chromium"
 ROOT = Path(__file__).parents[2]
 NAME = "three-hosts"

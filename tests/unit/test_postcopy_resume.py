@@ -2,8 +2,12 @@ import re
 import shlex
 import subprocess
 
+import pytest
+
 from vswitchctl.drivers.libvirt.migrate import resume_command
 from vswitchctl.model.vm_views import MigrationRequest
+
+pytestmark = pytest.mark.default  # This test needs virsh.
 
 
 def test_virsh_has_each_option_of_the_command_that_resumes_a_post_copy_migration():

@@ -135,6 +135,7 @@ def test_an_answer_without_end_is_cut_off() -> None:
     assert channel.message(*reply(xid, 300)), "what still comes is thrown away"
 
 
+@pytest.mark.full  # It asserts a time.
 def test_an_answer_that_comes_bit_by_bit_is_given_up() -> None:
     channel = Channel("tor1", lambda _: True, lambda _: None, limits=Limits(whole=0.1))
     xid = channel.reserve(1).start

@@ -105,6 +105,7 @@ def restore(asker: Asker) -> None:
     assert asker.http.put(url, params=query, json=EXAMPLES["TopologyDocument"]).status_code == 200
 
 
+@pytest.mark.full  # It is too slow for the other tiers.
 @pytest.mark.parametrize("operation", CALLS)
 def test_every_answer_is_one_that_the_document_has(asker: Asker, operation: str) -> None:
     restore(asker)

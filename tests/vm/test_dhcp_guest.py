@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+
+pytestmark = pytest.mark.default
 
 MAC = "52:54:00:aa:00:01"
 

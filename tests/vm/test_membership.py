@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.daemon.stack import until
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 
@@ -58,6 +60,7 @@ def networks(host: Hypervisor) -> dict[str, list[str]]:
     return {row.split()[0]: row.split()[1:] for row in host.virsh("net-list", "--all").splitlines() if row}
 
 
+@pytest.mark.default
 def test_a_guest_is_in_the_network_that_its_nic_names(host: Hypervisor, stack: HypervisorStack) -> None:
     """With an address, under the ACLs of its port group, and so it stays while daemons come and go."""
     stack.apply_text(TOPOLOGY)

@@ -21,8 +21,8 @@ import pytest
 
 from tests.support.api.rest import rest
 from tests.support.daemon import forked
+from tests.support.daemon.service_limits import confining
 from tests.support.diagnostics import noted_on_failure
-from tests.support.service_limits import confining
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.time_scale import scaled
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from tests.support.api.rest import rest
 from tests.support.daemon import forked
+from tests.support.daemon.service_limits import confining
 from tests.support.diagnostics import add_failure_notes
-from tests.support.service_limits import confining
 from tests.support.switch.instances import unique
 from vswitchctl.lab.lab import API_SOCKET, LABS, labs
 from vswitchctl.lab.machine import Machine

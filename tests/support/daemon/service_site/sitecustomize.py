@@ -1,6 +1,6 @@
 """Put the daemon under the limits of its systemd unit, and leave every other Python process alone.
 
-Python imports this module at its start if the directory is on PYTHONPATH. `tests/support/service_limits.py`
+Python imports this module at its start if the directory is on PYTHONPATH. `../service_limits.py`
 arranges that, and passes the limits in an environment variable. The daemon's children inherit the limits, as
 they do under systemd.
 """

@@ -15,10 +15,11 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from tests.support import seccomp
-from tests.support.seccomp import Rule, fail_with
+from tests.support.daemon import seccomp
+from tests.support.daemon.seccomp import Rule, fail_with
+from tests.support.paths import ROOT
 
-UNIT_FILE = Path(__file__).parents[2] / "vswitchctl" / "vswitchctl.service"
+UNIT_FILE = ROOT / "vswitchctl" / "vswitchctl.service"
 SITE_DIRECTORY = Path(__file__).with_name("service_site")
 
 APPLIED_SETTINGS = {
@@ -66,7 +67,13 @@ Settings = Mapping[str, list[str]]
 
 
 def confining(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return a copy of the environment with which every daemon starts under the limits of the unit."""
+    """Return a copy of the environment with which every daemon starts under the limits of the unit.
+
+    Outside of pytest the copy is unchanged. The quickstart and the benchmarks use the same labs, and must not
+    depend on systemd's tools.
+    """
+    if "PYTEST_VERSION" not in os.environ:
+        return dict(environment)
     paths = os.pathsep.join(filter(None, [str(SITE_DIRECTORY), environment.get("PYTHONPATH")]))
     return {**environment, "PYTHONPATH": paths, "TEST_SERVICE_LIMITS": _encoded_limits()}
 
