@@ -1,0 +1,75 @@
+"""Build the Debian package from the checkout, and detect a package that is older than its source."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+import subprocess
+from pathlib import Path
+
+from tests.support.installed.checkout import CHECKOUT, NotPreparedError, native_release
+
+SOURCES = (
+    *("vswitchctl", "openflow_apps", "topologies", "pyproject.toml", "README.md", "LICENSE"),
+    *("requirements.txt", "requirements-build.txt", "scripts/package", "scripts/man-pages"),
+    *("scripts/debian", "scripts/debian-root"),
+)
+"""The files and directories from which scripts/package builds the package."""
+
+GENERATED_DIRECTORIES = {"__pycache__", "vendor"}
+"""The build itself writes into these directories of the source tree."""
+
+
+def build_package(release: int, directory: Path) -> Path:
+    """Build the package for a Debian release in an empty directory, and return its path."""
+    builder = ["scripts/package"] if release == native_release() else ["scripts/other-debian", "--package"]
+    subprocess.run([*builder, str(directory)], cwd=CHECKOUT, check=True)
+    (package,) = directory.glob("*.deb")
+    return package
+
+
+def prepare_package(release: int) -> Path:
+    """Return the package that the tests install. Build it first if the source has changed."""
+    if not _is_current(release):
+        digest = _source_digest()
+        directory = _package_directory(release)
+        if directory.exists():
+            shutil.rmtree(directory)
+        build_package(release, directory)
+        _digest_file(release).write_text(digest)
+    return prepared_package(release)
+
+
+def prepared_package(release: int) -> Path:
+    """Return the package that was built from the present source, or raise NotPreparedError."""
+    if not _is_current(release):
+        raise NotPreparedError(f"the package for Debian {release} is missing or older than the source")
+    (package,) = _package_directory(release).glob("*.deb")
+    return package
+
+
+def declared_dependencies(package: Path) -> str:
+    """Return the Depends field of a package."""
+    return subprocess.check_output(["dpkg-deb", "--field", str(package), "Depends"], text=True).strip()
+
+
+def _package_directory(release: int) -> Path:
+    return CHECKOUT / "build" / f"debian-{release}"
+
+
+def _digest_file(release: int) -> Path:
+    return _package_directory(release) / "source.sha256"
+
+
+def _is_current(release: int) -> bool:
+    return _digest_file(release).exists() and _digest_file(release).read_text() == _source_digest()
+
+
+def _source_digest() -> str:
+    digest = hashlib.sha256()
+    for source in SOURCES:
+        for path in sorted([CHECKOUT / source, *(CHECKOUT / source).rglob("*")]):
+            name = path.relative_to(CHECKOUT)
+            if path.is_file() and GENERATED_DIRECTORIES.isdisjoint(name.parts):
+                digest.update(f"{name}\0".encode() + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
