@@ -1,0 +1,31 @@
+"""Build and download what the acceptance tests need, because the tests themselves have no network."""
+
+from __future__ import annotations
+
+import argparse
+import subprocess
+import sys
+
+from tests.support.installed.checkout import CHECKOUT, RELEASES, native_release
+from tests.support.installed.packages import prepare_package
+from tests.support.installed.roots import HYPERVISOR, PLAIN_HOST, prepare_root
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/prepare-installed", description=__doc__)
+    parser.add_argument(
+        "--site", action="store_true", help="also prepare the site test, for Debian 12 and 13"
+    )
+    arguments = parser.parse_args()
+    prepare_root(native_release(), PLAIN_HOST, prepare_package(native_release()))
+    if arguments.site:
+        subprocess.run([CHECKOUT / "scripts/guest"], stdout=subprocess.DEVNULL, check=True)
+        for release in RELEASES:
+            prepare_root(release, HYPERVISOR, prepare_package(release))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (RuntimeError, subprocess.CalledProcessError) as error:
+        sys.exit(f"prepare-installed: {error}")
