@@ -34,11 +34,14 @@ from vswitchctl.topology.current_hosts import destinations
 from vswitchctl.topology.nearest import one_of
 
 REMEDY = (
-    "have it listen there: systemctl stop libvirtd.service libvirtd.socket libvirtd-ro.socket "
-    "libvirtd-admin.socket, then systemctl start libvirtd-tls.socket libvirtd.service (with modular daemons: "
-    "systemctl start virtproxyd-tls.socket); or name another way: --uri qemu+ssh://"
+    "have it listen there: systemctl stop libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket "
+    "libvirtd.service, then systemctl enable --now libvirtd-tls.socket libvirtd.service (with modular "
+    "daemons: systemctl enable --now virtproxyd-tls.socket); or name another way: --uri qemu+ssh://"
 )
-"""systemd starts no socket of a service that runs: socket_start in its src/core/socket.c."""
+"""systemd starts no socket of a service that runs: socket_start in its src/core/socket.c.
+
+The sockets are stopped first. Otherwise the daemon's attempt to reconnect can start the service again.
+"""
 
 
 class MigrationStarter:
