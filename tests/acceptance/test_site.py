@@ -1,0 +1,220 @@
+"""The story of a site: an administrator follows the manual from the installation to the purge.
+
+Each step is a function in `STEPS`, and continues where the previous step ended. To cover a new feature, add
+its keys to shop.yaml and a step that checks the feature with real packets.
+"""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.equipment import (
+    DATABASE_ADDRESS,
+    ECHO_PORT,
+    FLOATING_IP,
+    INTERNET_SERVER,
+    NAT_ADDRESS,
+    WAN_GATEWAY,
+    WEB1_MAC,
+    Site,
+    assert_only_echo_is_allowed,
+    connect_from_vm,
+    fetch_vm_name,
+    source_address,
+)
+from tests.documents import block
+from tests.support.installed.checkout import RELEASES
+from tests.support.installed.host import Host
+from tests.support.installed.hosts import Hosts
+from tests.support.installed.hypervisors import configure_nic
+from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
+from tests.support.installed.sockets import assert_echoes, connect
+from tests.system.conftest import until
+
+PKI = "/var/lib/vswitchctl/pki"
+
+
+def install_the_package(site: Site) -> None:
+    """Follow docs/install.md."""
+    site.on_each_hypervisor(lambda host: host.install_package(site.package))
+    for host, address in site.addresses.items():
+        host.write("/etc/vswitchctl/vswitchctl.conf", f"host = {host.name}\npeer_listen = {address}\n")
+
+
+def form_the_cluster(site: Site) -> None:
+    """Follow sections 1 to 3 of docs/hosts.md."""
+    first_address = site.addresses[site.hv1]
+    site.hv1.run(f"""
+        vswitchctl pki init
+        vswitchctl pki issue --here --address {first_address}
+        vswitchctl db init {first_address}
+    """)
+    for host in (site.hv2, site.hv3):
+        site.hv1.run(f"""
+            vswitchctl pki issue {host.name} --address {site.addresses[host]} -o /root/{host.name}.tar
+            VSWITCHCTL_PKI_DIR={PKI}/database vswitchctl pki issue {host.name} -o /root/{host.name}-member.tar
+        """)
+        for archive in (f"/root/{host.name}.tar", f"/root/{host.name}-member.tar"):
+            host.upload(site.hv1.path(archive), archive)
+        host.run(f"""
+            (umask 077 && mkdir -p {PKI}/database)
+            tar -x -C {PKI} -f /root/{host.name}.tar
+            tar -x -C {PKI}/database -f /root/{host.name}-member.tar
+            vswitchctl db join {site.addresses[host]} {first_address}
+        """)
+    site.on_each_hypervisor(lambda host: host.run("vswitchctl restart"))
+
+
+def let_libvirt_listen(site: Site) -> None:
+    """Run the commands of docs/migration.md."""
+    commands = block("sh", "systemctl stop libvirtd")
+    site.on_each_hypervisor(lambda host: host.run(commands))
+
+
+def apply_the_file(site: Site) -> None:
+    # Workaround: vswitchctl does not set the device of an uplink up.
+    site.on_each_hypervisor(lambda host: configure_nic(host, TRUNK_NIC))
+    site.hv2.upload(Path(__file__).with_name("shop.yaml"), "/root/shop.yaml")
+    site.hv2.run("vswitchctl apply /root/shop.yaml --yes")
+    until(lambda: site.rack.gets_arp_reply("outside", WAN_GATEWAY), "the gateway replies on its VLAN")
+    until(lambda: site.rack.gets_arp_reply("outside", NAT_ADDRESS), "a host replies for the NAT address")
+
+
+def create_two_vms(site: Site) -> None:
+    """Follow docs/vms.md. Both VMs get their address by DHCP."""
+    # Workaround: web1 needs the MAC address with which shop.yaml declares it for its floating IP.
+    site.web1.create(f"--network network=web,mac={WEB1_MAC}")
+    site.web2.create("--network network=web --autostart")
+    for vm in (site.web1, site.web2):
+        vm.attach_console(site.hv1)
+        site.leases[vm] = vm.request_lease()
+        assert site.leases[vm].startswith("10.1.0.")
+    assert site.leases[site.web1] != site.leases[site.web2]
+
+
+def resolve_names(site: Site) -> None:
+    """The VMs resolve the database's name. The database, on another host, resolves the names of the VMs."""
+    for vm in (site.web1, site.web2):
+        assert f"Address: {DATABASE_ADDRESS}" in vm.run("nslookup -timeout=60 pg.db.internal").splitlines()
+    until(lambda: site.resolve("web1.web.internal") == [site.leases[site.web1]], "hv3 resolves web1")
+    until(lambda: site.resolve("web2.web.internal") == [site.leases[site.web2]], "hv3 resolves web2")
+
+
+def route_over_the_trunk(site: Site) -> None:
+    """The database is on another host and in another network. The hosts have no tunnel between them."""
+    for vm, address in site.leases.items():
+        assert source_address(vm, site.database, DATABASE_ADDRESS, 5432) == address
+        assert fetch_vm_name(site.database, address) == vm.name
+
+
+def reach_the_outside(site: Site) -> None:
+    assert source_address(site.web1, site.outside, INTERNET_SERVER, 8000) == FLOATING_IP
+    assert source_address(site.web2, site.outside, INTERNET_SERVER, 8000) == NAT_ADDRESS
+
+
+def reach_the_vm_from_outside(site: Site) -> None:
+    """The ACL opens the web server to the database's network, and only the echo service to the outside."""
+    assert_only_echo_is_allowed(site.outside, FLOATING_IP)
+
+
+def migrate_with_open_connections(site: Site, destination: Host) -> None:
+    """Follow docs/migration.md. The connections, the lease and the ACL of web1 move with it."""
+    with (
+        connect(site.outside, FLOATING_IP, ECHO_PORT) as inbound,
+        connect_from_vm(site.web1, site.outside, INTERNET_SERVER, 8000) as outbound,
+    ):
+        assert_echoes(inbound, "before the migration")
+        assert_echoes(outbound, "before the migration")
+        site.web1.host.run(f"vswitchctl migrate web1 --to {destination.name}")
+        assert destination.run("virsh domstate web1").strip() == "running"
+        # The server sends first. The ACL admits this packet only if the connection was transferred.
+        assert_echoes(outbound, "after the migration")
+        assert_echoes(inbound, "after the migration")
+    site.web1.attach_console(destination)
+    assert site.web1.request_lease() == site.leases[site.web1]
+    assert_only_echo_is_allowed(site.outside, FLOATING_IP)
+
+
+def migrate_to_another_host(site: Site) -> None:
+    migrate_with_open_connections(site, site.hv2)
+
+
+def reboot_a_host(site: Site) -> None:
+    """The VM on hv2 keeps its connection. The VM on hv1 starts with its host, and has its network again."""
+    with connect(site.outside, FLOATING_IP, ECHO_PORT) as connection:
+        assert_echoes(connection, "before the reboot")
+        # The small image ignores the power button, so the host's shutdown would wait five minutes for the VM.
+        site.hv1.run("virsh destroy web2")
+        site.hv1.reboot()
+        assert_echoes(connection, "after the reboot")
+    site.hv1.wait_for_service()
+    until(lambda: "web2" in site.hv1.run("virsh list --name"), "libvirt has started web2")
+    site.web2.attach_console(site.hv1)
+    assert site.web2.request_lease() == site.leases[site.web2]
+    resolve_names(site)
+    route_over_the_trunk(site)
+    reach_the_outside(site)
+
+
+def migrate_back_to_the_rebooted_host(site: Site) -> None:
+    migrate_with_open_connections(site, site.hv1)
+
+
+def run_the_doctor(site: Site) -> None:
+    site.on_each_hypervisor(lambda host: host.run("vswitchctl doctor"))
+
+
+def purge_the_package(site: Site) -> None:
+    """Follow "Remove it" in docs/install.md."""
+    for vm in (site.web1, site.web2):
+        vm.host.run(f"virsh destroy {vm.name}; virsh undefine {vm.name}")
+    # Workaround: the purge fails on a host that is still a member of the database's cluster.
+    for host in reversed(site.hypervisors):
+        host.run("vswitchctl db leave")
+    site.on_each_hypervisor(lambda host: host.run("apt purge -y vswitchctl"))
+
+
+def find_nothing_left(site: Site) -> None:
+    for address in (WAN_GATEWAY, NAT_ADDRESS):
+        assert not site.rack.gets_arp_reply("outside", address)
+    for host in site.hypervisors:
+        devices = set(host.run("ls /sys/class/net").split())
+        # Open vSwitch keeps the device of its userspace datapath after the last bridge is deleted.
+        assert devices - {"ovs-netdev"} == {"lo", MANAGEMENT_NIC, TRUNK_NIC}
+        assert host.run("ovs-vsctl list-br; ip netns list") == ""
+        assert "web" not in host.run("virsh net-list --all --name").split()
+        processes = host.run("ps -e -o args=")
+        assert "vswitchctl" not in processes and "dnsmasq" not in processes, processes
+        assert host.run("find /etc /usr /var/lib /var/log /run -name '*vswitchctl*'") == ""
+
+
+STEPS = (
+    install_the_package,
+    form_the_cluster,
+    let_libvirt_listen,
+    apply_the_file,
+    create_two_vms,
+    resolve_names,
+    route_over_the_trunk,
+    reach_the_outside,
+    reach_the_vm_from_outside,
+    migrate_to_another_host,
+    reboot_a_host,
+    migrate_back_to_the_rebooted_host,
+    run_the_doctor,
+    purge_the_package,
+    find_nothing_left,
+)
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("release", RELEASES, ids="debian{}".format)
+def test_a_site_from_installation_to_purge(hosts: Hosts, release: int) -> None:
+    start = time.monotonic()
+    site = Site(hosts, release)
+    for step in STEPS:
+        print(f"{time.monotonic() - start:4.0f} s: {step.__name__.replace('_', ' ')}")
+        step(site)
