@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from tests.documents import topology
+import pytest
+
+from tests.support.documents import topology
 from tests.support.installed.checkout import native_release
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.packages import prepared_package
 from tests.support.installed.roots import PLAIN_HOST, prepared_root
+
+pytestmark = pytest.mark.default
 
 
 def test_the_installed_package_serves_dhcp_and_dns(hosts: Hosts) -> None:

@@ -11,7 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.equipment import (
+from tests.support.daemon.stack import until
+from tests.support.documents import block
+from tests.support.installed.checkout import RELEASES
+from tests.support.installed.host import Host
+from tests.support.installed.hosts import Hosts
+from tests.support.installed.hypervisors import configure_nic
+from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
+from tests.support.installed.site import (
     DATABASE_ADDRESS,
     ECHO_PORT,
     FLOATING_IP,
@@ -25,14 +32,7 @@ from tests.acceptance.equipment import (
     fetch_vm_name,
     source_address,
 )
-from tests.documents import block
-from tests.support.installed.checkout import RELEASES
-from tests.support.installed.host import Host
-from tests.support.installed.hosts import Hosts
-from tests.support.installed.hypervisors import configure_nic
-from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
 from tests.support.installed.sockets import assert_echoes, connect
-from tests.system.conftest import until
 
 PKI = "/var/lib/vswitchctl/pki"
 

@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 
 from tests.support.installed.host import Host
-from tests.vm.console import Console
-from tests.vm.domain import guest_files
+from tests.support.vms.console import Console
+from tests.support.vms.domain import guest_files
 
 IMAGES = "/var/lib/libvirt/images"
 
