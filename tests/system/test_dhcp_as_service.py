@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.daemon.stack import Stack, kill, reused, run, until
 from tests.support.scenarios.dhcp_network import (
     GATEWAY,
@@ -29,7 +27,6 @@ def assert_served(stack: Stack) -> None:
     assert [check for check in stack.json("doctor") if check["level"] == "error"] == []
 
 
-@pytest.mark.default
 def test_a_restarted_daemon_keeps_the_running_dnsmasq(stack: Stack, tmp_path: Path) -> None:
     apply_endpoints(stack, tmp_path, web1=11)
     assert_served(stack)

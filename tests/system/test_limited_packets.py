@@ -92,12 +92,14 @@ def assert_limited(limit: float, measure: Callable[[], float], what: object) -> 
         assert found[-1] <= 1.1 * limit, f"{what}: {found}, not {limit}"
 
 
+@pytest.mark.alone
 @pytest.mark.timeout(600)
 def test_what_an_interface_sends_is_within_a_tenth_of_its_rate(limited: tuple[Stack, Path]) -> None:
     for address, protocol in ((OTHER[0], "udp"), (OTHER[1], "udp"), (OTHER[0], "tcp"), (OTHER[1], "tcp")):
         assert_limited(20, partial(mbit, "server", "other", address, protocol), (address, protocol))
 
 
+@pytest.mark.alone
 @pytest.mark.timeout(600)
 def test_what_goes_to_an_interface_is_within_a_tenth_of_its_rate(limited: tuple[Stack, Path]) -> None:
     for address, protocol in ((SERVER[0], "udp"), (SERVER[1], "udp"), (SERVER[0], "tcp"), (SERVER[1], "tcp")):
@@ -109,6 +111,7 @@ def packets_per_second(sender: str, receiver: str, address: str) -> float:
     return float(got["bytes"] / 125 / got["seconds"])
 
 
+@pytest.mark.alone
 @pytest.mark.timeout(600)
 def test_packets_are_counted_in_each_direction(limited: tuple[Stack, Path]) -> None:
     stack, file = limited
@@ -186,6 +189,7 @@ def flooded(dst: str, per_second: int, by: str = "other") -> float:
     return floods(frames) / (seconds + BURST_PART)  # with what the bucket held
 
 
+@pytest.mark.alone
 @pytest.mark.timeout(600)
 def test_floods_are_bounded_by_kind(limited: tuple[Stack, Path]) -> None:
     stack, file = limited

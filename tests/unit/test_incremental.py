@@ -158,7 +158,7 @@ def layout_change(random: Random, topology: Topology, whole: Topology) -> Topolo
     return topology.model_copy(update={"nodes": nodes, "networks": networks, "links": links})
 
 
-@pytest.mark.default  # It is too slow for the quick tier.
+@pytest.mark.full  # It is too slow for the other tiers.
 @SLOW
 @given(SEEDS)
 def test_single_nodes_that_change_give_what_one_compile_gives(seed: int) -> None:

@@ -9,6 +9,8 @@ import struct
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
+
 from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.traffic.frames import packet_socket
@@ -69,6 +71,7 @@ def install(host: Hypervisor, name: str) -> Console:
     return console.result()
 
 
+@pytest.mark.alone
 def test_a_machine_of_virt_install_has_address_name_and_connections(
     host: Hypervisor, stack: HypervisorStack
 ) -> None:

@@ -43,7 +43,7 @@ def runs_in(pid: int, namespace: str) -> bool:
     """Check whether a process runs in the network namespace that has this name now.
 
     Reading /proc/PID/ns/net of another user's process needs CAP_SYS_PTRACE (namespaces(7)), which the
-    systemd unit does not grant. Everyone may read /proc/PID/net, and Linux gives its files different inode
+    systemd unit does not grant. All users may read /proc/PID/net, and Linux gives its files different inode
     numbers in each network namespace (fs/proc/generic.c, proc_register). Linux reuses the numbers of a
     namespace that has ended. That cannot cause a false match, because the process keeps its namespace alive.
     """
