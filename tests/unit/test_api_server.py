@@ -134,6 +134,7 @@ def test_another_user_is_refused_even_on_an_open_socket(path: Path, monkeypatch:
     assert f"user id {os.geteuid()}" in answer.json()["detail"]
 
 
+@pytest.mark.default  # It is too slow for the quick tier.
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_serve_returns_on_a_signal(path: Path, number: signal.Signals) -> None:
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}

@@ -220,6 +220,7 @@ def test_a_key_that_others_can_read_is_refused(directory: Path, files: authority
     assert refused.value.remedy == f"chmod 0600 {files.key}"
 
 
+@pytest.mark.default  # It needs root.
 def test_a_key_of_somebody_else_is_refused(directory: Path, files: authority.Directory) -> None:
     os.chown(files.key, 65534, -1)
     with pytest.raises(UserError, match="user id 65534's"):

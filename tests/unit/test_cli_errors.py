@@ -70,6 +70,7 @@ def test_a_path_that_is_no_socket(cli: CommandLine) -> None:
     assert "path too long" in one_line(cli.run("--socket", "/tmp/" + "x" * 200, "show"))
 
 
+@pytest.mark.default  # It needs root.
 def test_a_socket_that_another_user_may_not_open(api: Served, tmp_path: Path) -> None:
     """As another user: root may open every socket."""
     api.socket.parent.chmod(0o711)
@@ -86,6 +87,7 @@ def test_a_socket_that_another_user_may_not_open(api: Served, tmp_path: Path) ->
     assert line == f"error: permission denied at {api.socket}; run it as root: sudo vswitchctl ..."
 
 
+@pytest.mark.default  # It needs root.
 @pytest.mark.parametrize("verb", ["run", "up", "restart", "down"])
 def test_the_daemons_own_commands_need_root(tmp_path: Path, verb: str) -> None:
     done = subprocess.run(

@@ -77,6 +77,7 @@ def completed(cli: CommandLine, line: str) -> list[str]:
     return done.stdout.split()
 
 
+@pytest.mark.default  # It is too slow for the quick tier.
 @pytest.mark.parametrize(
     ("line", "offered"),
     [

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import re
-import signal
 import time
 
+from tests.support.diagnostics import catches_dump_signal
 from tests.support.installed.host import Host
 
 STACKS_TIMEOUT = 10
@@ -25,12 +24,8 @@ def describe_host(host: Host) -> list[tuple[str, str]]:
 def dump_thread_stacks(host: Host) -> str:
     """Send SIGUSR1 to the daemon, and return the stacks that it prints to the journal."""
     pid = host.call("systemctl show --property=MainPID --value vswitchctl", 30).stdout.strip()
-    caught_signals = re.search(r"^SigCgt:\s*(\w+)", host.call(f"cat /proc/{pid}/status").stdout, re.MULTILINE)
-    if not caught_signals:
-        return "The daemon is not running."
-    # Bit 0 of the mask stands for signal 1: proc_pid_status(5). An uncaught SIGUSR1 would end the daemon.
-    if not int(caught_signals[1], 16) >> (signal.SIGUSR1 - 1) & 1:
-        return "The daemon does not catch SIGUSR1."
+    if not catches_dump_signal(host.call(f"cat /proc/{pid}/status").stdout):
+        return "The daemon is not running, or does not catch SIGUSR1."
     daemon_output = (f"_PID={pid}", "--boot", "--output=cat")
     earlier_output = host.journal(*daemon_output)
     host.call(f"kill -USR1 {pid}")
