@@ -1,6 +1,6 @@
 """A pytest plugin that puts each test into one tier, and splits a run into shards.
 
-The markers `quick`, `default` and `full` name the first tier that runs a test.
+The marker of a test (`quick`, `default` or `full`) names the smallest tier that includes the test.
 `--tier` selects a tier together with the tiers before it. CONTRIBUTING.md says what belongs in each tier.
 """
 
@@ -17,7 +17,10 @@ QUICK_FOLDERS = ("unit", "golden", "compat")
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=TIERS, default="full", help="Run this tier and the tiers before it.")
     parser.addoption(
-        "--shard", type=parse_shard, metavar="N/COUNT", help="Run only the Nth of COUNT shares of the files."
+        "--shard",
+        type=parse_shard,
+        metavar="N/COUNT",
+        help="Split the files into COUNT groups, and run group N.",
     )
 
 

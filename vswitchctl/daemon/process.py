@@ -37,7 +37,7 @@ def return_memory() -> None:
 
 
 def set_up(settings: Settings) -> None:
-    """Set up the allocator, the log, the switching of threads and stack dumps, before there are threads."""
+    """Set up the allocator, the log, stack dumps and thread switching. Call this before any thread starts."""
     return_memory()
     logs.set_up(settings.log_level, settings.log_format)
     sys.setswitchinterval(SWITCH_SECONDS)

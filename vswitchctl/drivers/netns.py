@@ -45,7 +45,8 @@ def runs_in(pid: int, namespace: str) -> bool:
     Reading /proc/PID/ns/net of another user's process needs CAP_SYS_PTRACE (namespaces(7)), which the
     systemd unit does not grant. All users may read /proc/PID/net, and Linux gives its files different inode
     numbers in each network namespace (fs/proc/generic.c, proc_register). Linux reuses the numbers of a
-    namespace that has ended. That cannot cause a false match, because the process keeps its namespace alive.
+    namespace that has ended. A reused number cannot cause a false match, because a namespace continues to
+    exist while the process runs in it.
     """
     with ThreadPoolExecutor(1) as thread:  # The thread stays in the namespace, so it must not be reused.
         return thread.submit(_enter_and_compare, pid, namespace).result()

@@ -38,7 +38,7 @@ REMEDY = (
     "libvirtd.service, then systemctl enable --now libvirtd-tls.socket libvirtd.service (with modular "
     "daemons: systemctl enable --now virtproxyd-tls.socket); or name another way: --uri qemu+ssh://"
 )
-"""systemd starts no socket of a service that runs: socket_start in its src/core/socket.c.
+"""systemd refuses to start a socket while its service is running (systemd, src/core/socket.c, socket_start).
 
 The sockets are stopped first. Otherwise the daemon's attempt to reconnect can start the service again.
 """

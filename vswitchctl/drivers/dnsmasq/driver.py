@@ -75,13 +75,16 @@ class ServiceDriver:
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
-            # With the lock held, the keeper of a former daemon cannot be in the middle of starting dnsmasq.
+            # This may end the keeper of a previous daemon. The lock ensures that it is not starting dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
 
     def _log_recoveries(self, served_networks: set[Owner]) -> None:
-        """Record a successful start if the keeper's last attempt failed, so that `doctor` drops its error."""
+        """Record a successful start of dnsmasq if the keeper's last attempt to start it failed.
+
+        `vswitchctl doctor` then stops reporting that failure.
+        """
         log = RestartLog(self._directory)
         last_failures = {restart.process: restart.failure for restart in log.read()}
         for name in sorted(process_name(owner.text) for owner in served_networks):

@@ -51,7 +51,7 @@ READ_AGAIN: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """Files that a running dnsmasq reads again at SIGHUP: dnsmasq(8), NOTES."""
 
 LOADED: Final = "loaded"
-"""Marker file with the pid of the dnsmasq that has loaded the present files and holds no outdated lease.
+"""This marker file contains the pid of a dnsmasq that has loaded the current files and has no outdated lease.
 
 The marker is deleted before a file changes, and written after dnsmasq was started or told to reload. It is
 therefore missing if a daemon died between these steps, or if an older release started dnsmasq.
@@ -126,13 +126,13 @@ class Instance:
         self._write(LOADED, str(pid))
 
     def _needs_restart(self, changed: Mapping[str, str]) -> bool:
-        """Check whether a reload is not enough for these new contents of files.
+        """Check whether the changed files require a restart of dnsmasq instead of a reload.
 
         dnsmasq keeps its leases in memory, and SIGHUP ends none of them (dnsmasq 2.90, src/lease.c,
-        lease_update_from_configs). A lease keeps its name in DNS, withholds its address from another client
-        (src/rfc2131.c, DHCPDISCOVER; src/rfc3315.c, check_address), and is renewed in DHCPv6 whatever the
-        reservation says (src/rfc3315.c, DHCP6RENEW). So dnsmasq must restart if a reservation is changed or
-        deleted.
+        lease_update_from_configs). While a lease exists, dnsmasq keeps the client's name in DNS. It does not
+        give the leased address to another client (src/rfc2131.c, DHCPDISCOVER; src/rfc3315.c, check_address).
+        It also renews a DHCPv6 lease regardless of the reservation (src/rfc3315.c, DHCP6RENEW). So dnsmasq
+        must restart if a reservation is changed or deleted.
         """
         if SETTINGS in changed:
             return True
@@ -161,7 +161,7 @@ class Instance:
         draft.replace(self.directory / name)
 
     def start(self) -> None:
-        """Start dnsmasq in place of any earlier process, and return once it serves.
+        """Stop any earlier dnsmasq, and start a new process. Return when it is ready for requests.
 
         Raises UserError with the message of dnsmasq if it does not start.
         """

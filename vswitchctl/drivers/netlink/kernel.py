@@ -69,7 +69,7 @@ def prepare_netns_dir() -> None:
     """Make NETNS_DIR a shared mount, as ip-netns(8) does: an unmount must reach every mount namespace."""
     with contextlib.suppress(FileExistsError):
         NETNS_DIR.mkdir(parents=True)
-        NETNS_DIR.chmod(0o755)  # Other programs and users share this directory, whatever our umask is.
+        NETNS_DIR.chmod(0o755)  # Other users need this directory, so the umask must not apply.
     lock = os.open(NETNS_DIR, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         # ip-netns takes the same lock: in a directory mounted twice, a lower mount would outlive its name.

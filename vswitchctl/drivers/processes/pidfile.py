@@ -33,7 +33,7 @@ def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
 
 
 def find_pids(pidfile: Path, program: str) -> list[int]:
-    """Return all processes of `program` that were started with this pidfile, whichever pid it holds now."""
+    """Return all processes of `program` that were started with this pidfile. The file is not read."""
     pids = []
     for entry in Path("/proc").glob("[0-9]*"):
         try:
