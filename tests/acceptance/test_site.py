@@ -6,6 +6,7 @@ its keys to shop.yaml and a step that checks the feature with real packets.
 
 from __future__ import annotations
 
+import json
 import time
 from pathlib import Path
 
@@ -33,6 +34,7 @@ from tests.support.installed.site import (
     source_address,
 )
 from tests.support.installed.sockets import assert_echoes, connect
+from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
 
 PKI = "/var/lib/vswitchctl/pki"
 
@@ -120,6 +122,24 @@ def reach_the_vm_from_outside(site: Site) -> None:
     assert_only_echo_is_allowed(site.outside, FLOATING_IP)
 
 
+def stay_away_from_the_host(site: Site) -> None:
+    """A VM does not reach its host, even if the VM starts while the service is stopped."""
+    site.hv1.run("systemctl stop vswitchctl; virsh destroy web2; virsh start web2")
+    site.web2.attach_console(site.hv1)
+    site.web2.run("ip link set eth0 up; ip address add 10.1.0.77/24 dev eth0")
+    commands = commands_for_a_vm(macs_of(site.hv1.run("ip -j link")))
+    with listening(site.hv1.pid) as received_from:
+        site.web2.run(commands)
+        assert received_from(site.web2.run("cat /sys/class/net/eth0/address")) == set()
+        site.web2.run("ip address flush dev eth0")
+        site.hv1.run("systemctl start vswitchctl")
+        assert site.web2.request_lease() == site.leases[site.web2]
+        site.web2.run(commands)
+        assert received_from(site.web2.run("cat /sys/class/net/eth0/address")) == set()
+    checked = [json.loads(host.run("vswitchctl doctor --json")) for host in site.hypervisors]
+    assert {one["level"] for found in checked for one in found if one["check"] == "host protection"} == {"ok"}
+
+
 def migrate_with_open_connections(site: Site, destination: Host) -> None:
     """Follow docs/migration.md. The connections, the lease and the ACL of web1 move with it."""
     with (
@@ -203,6 +223,7 @@ STEPS = (
     reach_the_vm_from_outside,
     migrate_to_another_host,
     reboot_a_host,
+    stay_away_from_the_host,
     migrate_back_to_the_rebooted_host,
     run_the_doctor,
     purge_the_package,

@@ -72,6 +72,7 @@ OPERATIONS = {
     "flush_connections": "DELETE /connections",
     "list_meters": "GET /meters",
     "list_queues": "GET /queues",
+    "list_protections": "GET /protections",
     "list_doctor": "GET /doctor",
     "list_top": "GET /top",
     "list_tokens": "GET /tokens",

@@ -287,6 +287,10 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         name="web1:eth0", topology=NAME, tenant="red", entity="links/br-web--web1:eth0", seconds=1.0,
         rx_packets=120, rx_bytes=9000, rx_packets_per_second=120.0, rx_bytes_per_second=9000.0,
     ),
+    verify.ProtectionView(
+        topology=NAME, entity="links/br-web--web1:eth0", name="web1eth0-6a1f03", kind="filter",
+        status="protected",
+    ),
     verify.VerifyView(
         topology=NAME, generation=1, status="in-sync",
         traffic=(verify.TrafficView(name="tcp 443", version=4, protocol=6, port=443),),

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Sequence
 
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.doctor.protections import findings as protection_findings
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.flows.answer import FlowService
@@ -15,6 +16,7 @@ from vswitchctl.inventory.duplicate_macs import findings
 from vswitchctl.inventory.exhausted_ports import findings as nat_findings
 from vswitchctl.inventory.loops import findings as loop_findings
 from vswitchctl.inventory.ports import ObservedService
+from vswitchctl.inventory.protections import ProtectionService
 from vswitchctl.inventory.switch_state import SwitchStateService
 from vswitchctl.migration.outgoing import ConnectionSender
 from vswitchctl.migration.start import MigrationStarter
@@ -87,12 +89,14 @@ class Host:
         self.collector = Collector(
             self.counters, loop, store, running.running, log.journal, instruments or Instruments()
         )
-        self.verification = VerifyService(self.flows, loop, appctl, peers, store.read)
+        self.protections = ProtectionService(here.read, loop)
+        self.verification = VerifyService(self.flows, loop, appctl, peers, store.read, self.protections.views)
 
     def doctor(self) -> tuple[FindingView, ...]:
         """Diagnose this host; a check that could not run is a finding, too."""
         found = self._doctor()
         try:
+            found = (*found, *protection_findings(self.protections.views()))
             found = (*found, *self.vms.findings())
             seen = self.switch_state.mac_faults()
             named = findings(seen.duplicates, found)

@@ -17,6 +17,7 @@ from vswitchctl.model.connection_views import MacKind, MacQuery, MacView, MeterV
 from vswitchctl.model.noun_views import GroupView, NetworkView, QosView, RouterView
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router
+from vswitchctl.model.verify import ProtectionView
 from vswitchctl.model.views import BridgeView, LinkView, PortView, TenantView
 from vswitchctl.topology.nearest import one_of
 
@@ -106,6 +107,12 @@ def meters(host: HostDep, bridge: Bridge = None) -> tuple[MeterView, ...]:
 def queues(host: HostDep, bridge: Bridge = None) -> tuple[QueueView, ...]:
     """QoS and queues of ports, foreign ones too. Those of guaranteed rates name the interface that sends."""
     return host.switch_state.queues(bridge)
+
+
+@router.get("/protections", tags=["doctor"])
+def protections(host: HostDep) -> tuple[ProtectionView, ...]:
+    """List the protections that keep endpoints away from the hosts' IP stacks."""
+    return host.protections.views()
 
 
 ENTRIES: Final[dict[str, tuple[str, Any]]] = {

@@ -39,7 +39,9 @@ def verify(
 ) -> None:
     """Prove that the installed flows do what the topology implies: every pair of endpoints, every tenant.
 
-    Exits with 1 where they differ, where the file's `expect` does, or where another machine cannot be asked.
+    The command also checks that no endpoint can reach a host's IP stack, and lists what it had to assume.
+    It exits with 1 if the flows or the file's `expect` differ from the topology, if a protection is missing,
+    or if another host cannot be asked.
     """
     from vswitchctl.cli.verify_text import difference_line, print_view
     from vswitchctl.model.verify import VerifyRequest
@@ -59,6 +61,10 @@ def verify(
         error_line(difference_line(one))
     if len(view.differences) > MOST_DIFFERENCES:
         error_line(f"and {len(view.differences) - MOST_DIFFERENCES} differences more; --json has them all")
+    for protection in view.protections.failed[:MOST_DIFFERENCES]:
+        error_line(
+            f"{protection.entity} on host '{protection.host}': {protection.reason}. {protection.remedy}"
+        )
     if not view.holds:
         raise typer.Exit(1)
 

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
         DifferenceView,
         IsolationView,
         ProbeView,
+        ProtectionsView,
         TrafficView,
         VerifyView,
     )
@@ -46,6 +47,10 @@ def print_view(view: VerifyView) -> None:
         print_text(line)
     for line in view.proof.unproven:
         print_text(f"not proven: {line}")
+    for assumption in view.assumptions:
+        print_text(f"assumed: {assumption.text}")
+    if view.protections.checked:
+        print_text(protections_line(view.protections))
     print_text(f"{view.topology}: {summary(view)}")
     if view.probe is not None:
         for line in view.probe.unasked:
@@ -198,6 +203,8 @@ def isolation_line(one: IsolationView) -> str:
     if one.status == "declared":
         line = f" ({one.line})" if one.line else ""
         return f"{one.tenant} and {one.other} are connected: router {', '.join(one.routers)}{line}"
+    if one.status == "unproven" and one.exposed:
+        return f"{said}: not proven, because packets can get around the switch"
     if one.status == "unproven" and one.lost:
         return (
             f"{said}: not proven, {one.lost} packets of {one.tenant} go to machines that cannot be asked;"
@@ -206,6 +213,12 @@ def isolation_line(one: IsolationView) -> str:
     if one.status == "unproven":
         return f"{said}: not proven, no packet of {one.tenant} could be followed"
     return f"{said}: holds, by {one.traces} packets of {one.tenant}; {one.pairs} pairs of endpoints tried"
+
+
+def protections_line(protections: ProtectionsView) -> str:
+    """Return the line that says how many devices and services keep endpoints inside the switch."""
+    good = protections.checked - len(protections.failed)
+    return f"host protection: {good} of {protections.checked} devices and services are in order"
 
 
 def probe_summary(probe: ProbeView) -> str:
@@ -221,6 +234,8 @@ def summary(view: VerifyView) -> str:
     how = f" ({proof.sample})" if proof.sample else ""
     if view.differences:
         found = f"{len(view.differences)} differences"
+    elif view.protections.failed:
+        found = "the host protection is not in order"
     elif proof.beyond:
         found = f"{proof.beyond} could not be followed to other machines"
     else:

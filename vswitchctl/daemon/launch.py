@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 from vswitchctl import config_file
@@ -235,7 +236,17 @@ def down(settings: Settings, purge: bool, report: Report) -> None:
     report("databases and switch")
     if not system_ovs_running(settings):
         end_services()
+        _seal_kernel_ports()
     embedded.down(purge=purge)
+
+
+def _seal_kernel_ports() -> None:
+    """Protect the host from the ports of the kernel datapath, before a private switch deletes it."""
+    if Path("/sys/class/net/ovs-system").exists():
+        from vswitchctl.drivers.netlink import NetlinkDriver  # the import is slow, and only this needs it
+
+        with closing(NetlinkDriver()) as netlink:
+            netlink.seal_kernel_ports()
 
 
 def _refuse_cut_off() -> None:

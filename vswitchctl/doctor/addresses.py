@@ -11,7 +11,7 @@ from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.host_facts import HostFacts
 from vswitchctl.model.placement import local_part
 from vswitchctl.model.state import Device
-from vswitchctl.model.topology import Bridge, Topology, Uplink
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink
 
 _finding = partial(FindingView, area="paths", check="addresses", level="warning")
 
@@ -45,6 +45,8 @@ def idle_addresses(local: Topology, devices: Mapping[str, Device], kernel: set[s
     for name, node in local.nodes.items():
         if type(node) is Bridge:
             yield from _idle(name, name, f"bridge '{name}' itself", devices)
+        elif type(node) is LinuxBridge and not node.external:
+            yield from _idle(name, name, f"Linux bridge '{name}', which passes nothing to the host", devices)
     for link in local.links if kernel else ():
         for end, neighbour in link.ways:
             uplink = local.nodes.get(end)

@@ -5,15 +5,17 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from vswitchctl.cluster.members import Cluster
+from vswitchctl.compiler.libvirt_networks import own_networks
 from vswitchctl.doctor import findings
 from vswitchctl.doctor.echo import echoes
 from vswitchctl.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
 from vswitchctl.doctor.limits import full_interface
+from vswitchctl.doctor.protections import findings as protection_findings
 from vswitchctl.doctor.switch_facts import switch_facts
 from vswitchctl.doctor.underlay import sizes
 from vswitchctl.drivers.conntrack.zone_limits import limits_of
@@ -28,6 +30,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
+from vswitchctl.inventory.protections import filter_views, service_views
 from vswitchctl.model.bond import BondState
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey
@@ -42,11 +45,14 @@ from vswitchctl.model.host_facts import (
     HostFacts,
     SwitchFacts,
 )
+from vswitchctl.model.host_protection import ForeignDevices
 from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import OwnNetwork
 from vswitchctl.model.restarts import restart_problems
 from vswitchctl.model.state import Device as HostDevice
 from vswitchctl.model.state import ObservedNetlink, ObservedOvs, Owner, parse_owner
 from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.verify import ProtectionView
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.reconcile.fair_share import users_of
@@ -145,7 +151,23 @@ class Doctor:
 def diagnose_alone(settings: Settings, daemon: str) -> tuple[FindingView, ...]:
     """Findings without a daemon. daemon: why there is none."""
     with ExitStack() as stack:
-        return findings(host_facts(settings, _alone(settings, stack), daemon))
+        reads = _alone(settings, stack)
+        return *findings(host_facts(settings, reads, daemon)), *protection_findings(
+            _protections_alone(settings, reads)
+        )
+
+
+def _protections_alone(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
+    """Read the protections of this host without a daemon. The other checks report what cannot be read."""
+    networks: Mapping[Owner, OwnNetwork] = {}
+    with suppress(VswitchctlError, OSError):
+        networks = own_networks(settings.host, *reads.intent().values())
+    with suppress(VswitchctlError, OSError), closing(NetlinkDriver()) as netlink:
+        observed = netlink.read()
+        bridges = {network.bridge: owner for owner, network in networks.items()}
+        filters = netlink.read_protections(ForeignDevices(bridges, frozenset(observed.taps)))
+        return *filter_views(filters), *service_views(observed.owned.namespaces)
+    return ()
 
 
 def _alone(settings: Settings, stack: ExitStack) -> FactSources:

@@ -8,7 +8,7 @@ from pydantic import Field
 
 from vswitchctl.model.query import MOST_QUESTIONS
 from vswitchctl.model.trace import Hop
-from vswitchctl.model.views import OutsideView, View
+from vswitchctl.model.views import OnHost, OutsideView, View
 
 
 class TrafficView(View):
@@ -79,6 +79,40 @@ class IsolationView(View):
     pairs: int = Field(0, description="of them, pairs of endpoints of the two that were tried")
     lost: int = Field(0, description="packets of the tenant that go to machines which cannot be asked")
     counterexample: CounterexampleView | None = None
+    exposed: int = Field(0, description="The number of missing protections that leave the claim unproven.")
+
+
+class ProtectionView(OnHost):
+    """A protection that works outside the OpenFlow tables, or a place that has no such protection."""
+
+    topology: str
+    entity: str
+    name: str = Field(description="The device, namespace or NIC that was checked.")
+    kind: Literal["filter", "service", "uplink", "nic"] = Field(
+        description="A `filter` keeps a device's frames away from the host's IP stack. A DHCP and DNS "
+        "`service` must forward no packets. An `uplink` or a `nic` leads to the host."
+    )
+    status: Literal["protected", "open", "blocked", "assumed"] = Field(
+        description="`open` means that the protection is missing. `blocked` means that a filter drops "
+        "traffic that should pass. `assumed` means that the configuration allows no protection here."
+    )
+    reason: str = Field("", description="What is wrong or assumed. It is empty if the status is `protected`.")
+    remedy: str = ""
+
+
+class ProtectionsView(View):
+    """The result of checking the protections of a topology on all of its hosts."""
+
+    checked: int = Field(0, description="The number of devices and services that were checked.")
+    failed: tuple[ProtectionView, ...] = Field((), description="The protections that are not in order.")
+
+
+class AssumptionView(View):
+    """A condition that the verification relies on, and cannot prove."""
+
+    kind: str = Field(description="A stable name for this kind of assumption, such as `external-bridge`.")
+    entities: tuple[str, ...] = ()
+    text: str
 
 
 class ProofView(View):
@@ -119,12 +153,15 @@ class VerifyView(View):
     probe: ProbeView | None = Field(
         None, description="of `vswitchctl verify --probe`, which sends them itself"
     )
+    protections: ProtectionsView = ProtectionsView()
+    assumptions: tuple[AssumptionView, ...] = ()
 
     @property
     def holds(self) -> bool:
         """Whether the network does what the intent implies. False, too, where a machine cannot be asked."""
         leaks = any(one.status == "false" for one in self.isolation)
-        return not (self.differences or leaks or self.proof.beyond or self.isolation_lost)
+        unproven = self.proof.beyond or self.isolation_lost or self.protections.failed
+        return not (self.differences or leaks or unproven)
 
     @property
     def isolation_lost(self) -> bool:

@@ -47,6 +47,7 @@ from vswitchctl.topology.free_addresses import changed_addresses, with_chosen_ad
 from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.members import addresses, with_members
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
+from vswitchctl.verification.assumptions import external_bridges
 from vswitchctl.verification.impact import with_impact
 
 P = ParamSpec("P")
@@ -185,6 +186,7 @@ class Planner:
         warnings = (
             *warnings_of(topology, here, host.netlink, host.facts),
             *idle_warnings(here, host.netlink, host.ovs),
+            *(f"{entity}: {text}" for entity, text in external_bridges(topology)),
             *service_warnings(topology.name, desired),
             *lacking,
         )

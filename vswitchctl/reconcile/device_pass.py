@@ -130,6 +130,8 @@ class DevicePass:
             netlink.read()
             wanted = [key for key in self.desired.ovs.ports if key not in self.ovs.ofports]
             ovs.wait_ofports(wanted, OFPORT_WAIT)
+        self._state.protection.follow(self._intent, self.desired)
+        self._state.protection.repair()
         if self._tried:
             plan = self._plan()
         underlays = [change for change in plan.underlay_up if not self._awaits(change)]
@@ -263,6 +265,7 @@ class DevicePass:
 
     def outcomes(self, last: Mapping[str, Outcome]) -> dict[str, Outcome]:
         """Read the devices back, and determine the outcome of each topology."""
+        unprotected = self._state.protection.repair()
         plan = self._plan() if self._tried else self._before
         after = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
         awaited, missing = split(after, self._awaits)
@@ -281,4 +284,5 @@ class DevicePass:
         self._backoff.note(failures.keys(), self._tried, self.overtaken)
         faults = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)
         degraded = {owner: Remark("in-sync", "; ".join(fault)) for owner, fault in faults if fault}
-        return outcomes(self._intent, last, failures, pending, {**degraded, **self.desired.remarks})
+        remarks = {**degraded, **self.desired.remarks, **unprotected}
+        return outcomes(self._intent, last, failures, pending, remarks)

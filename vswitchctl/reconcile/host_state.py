@@ -33,6 +33,7 @@ from vswitchctl.model.state import (
     UnderlaySpec,
     carries_tunnels,
 )
+from vswitchctl.reconcile.host_protection import HostProtection
 from vswitchctl.reconcile.plan import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.time_scale import scaled
@@ -149,6 +150,7 @@ class HostState:
         self.domains = domains
         self.tunnel_routes = tunnel_routes
         self.services = services
+        self.protection = HostProtection(host, netlink, domains)
         self.carried = frozenset[int]()
         """Conntrack zones with connections transferred from another host, see `Facts.carried`."""
         self.stopped = frozenset[int]()

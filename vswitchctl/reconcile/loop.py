@@ -257,6 +257,8 @@ class Loop:
                 done, doings = self._pass_once()
             except VswitchctlError as error:
                 LOG.warning("cannot reconcile now: %s", error)
+                with suppress(RetryableError):  # the filters need neither a database nor the switch
+                    self.state.protection.repair()
                 done, doings = replace(self._pass, stale=str(error), changes=0), Doings()
         before = self._pass
         self._publish(replace(done, seconds=time.monotonic() - started))

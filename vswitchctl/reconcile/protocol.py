@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.plan import Change, Failure
 from vswitchctl.model.queue import PortQueue
@@ -24,6 +25,10 @@ class Netlink(Protocol):
     def read(self) -> ObservedNetlink: ...
 
     def ingress_filtered(self) -> frozenset[str]: ...
+
+    def repair_filters(self, foreign: ForeignDevices) -> Repair: ...
+
+    def read_protections(self, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]: ...
 
     def qdiscs(self) -> Mapping[str, str]: ...
 

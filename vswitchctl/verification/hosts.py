@@ -55,6 +55,11 @@ class Switches:
         bridges = {name: spec for name, spec in names.bridges.items() if name not in away}
         self.names = replace(names, bridges=bridges)
 
+    @property
+    def silent(self) -> frozenset[str]:
+        """Return the hosts and remote switches that could not be asked so far."""
+        return frozenset(self._silent)
+
     def _meet(self, stored: Stored, host: str, node: str) -> None:
         if is_switch(host):
             reason = f"{host} is a machine without a daemon, and traces are made there alone"

@@ -90,10 +90,11 @@ class Isolation:
             hops=tuple(map(self.judge.hop, path)),
         )
 
-    def views(self) -> tuple[IsolationView, ...]:
-        return tuple(self._view(*pair) for pair in self._asked)
+    def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
+        """Return the result for each pair of tenants. `exposed` is the number of missing protections."""
+        return tuple(self._view(*pair, exposed) for pair in self._asked)
 
-    def _view(self, tenant: str, other_tenant: str) -> IsolationView:
+    def _view(self, tenant: str, other_tenant: str, exposed: int) -> IsolationView:
         networks = self.stored.topology.networks
         routers = [
             name
@@ -112,7 +113,7 @@ class Isolation:
                 else "declared"
                 if routers
                 else "holds"
-                if (followed or not sends) and not unfollowed
+                if (followed or not sends) and not unfollowed and not exposed
                 else "unproven"
             ),
             routers=tuple(routers),
@@ -121,4 +122,5 @@ class Isolation:
             pairs=len(self._tried.get((tenant, other_tenant), ())),
             lost=unfollowed,
             counterexample=false,
+            exposed=exposed,
         )

@@ -14,7 +14,14 @@ from vswitchctl.flows.names import HostNames
 from vswitchctl.inventory.views import topology_view
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
-from vswitchctl.model.verify import DifferenceView, ProofView, VerifyProgress, VerifyRequest, VerifyView
+from vswitchctl.model.verify import (
+    DifferenceView,
+    ProofView,
+    ProtectionView,
+    VerifyProgress,
+    VerifyRequest,
+    VerifyView,
+)
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.topology.floating import possible_holders
 from vswitchctl.topology.routing import uplinks_of
@@ -22,6 +29,7 @@ from vswitchctl.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.tracing.hosts import Hosts
 from vswitchctl.tracing.path import Command, Remembered, Walk, Walker, of_answer
 from vswitchctl.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.verification.assumptions import assumptions
 from vswitchctl.verification.expected_matrix import Implied, deciding_entity, ends_of, in_words
 from vswitchctl.verification.hosts import Beyond, Switches
 from vswitchctl.verification.isolation import Isolation
@@ -35,6 +43,7 @@ from vswitchctl.verification.packets import (
     macs,
     outgoing_packet,
 )
+from vswitchctl.verification.protections import site_protections
 from vswitchctl.verification.sample import Sample, SampledPacket, by_bridge, chosen
 from vswitchctl.verification.view import expectation_views, line_of, matrix_views
 
@@ -74,13 +83,19 @@ class VerifyService:
         commands: Unixctl,
         peers: Peers | None = None,
         whole: Callable[[], Intent] = dict,
+        protections: Callable[[], tuple[ProtectionView, ...]] = tuple,
     ) -> None:
-        """peers: daemons of other hosts. whole: every topology, also those with no part on this host."""
+        """Create the service.
+
+        `peers` is the client for other hosts' daemons. `whole` returns every topology, including topologies
+        that have no part on this host. `protections` reads the protections of this host.
+        """
         self._flows = flows
         self._loop = loop
         self._commands = commands
         self._peers = peers
         self._whole = whole
+        self._protections = protections
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result. Raises NotFound, Unreachable."""
@@ -94,6 +109,7 @@ class VerifyService:
         proof = _Proof(switches, stored, implied, Judge(switches.names, hosts.owners))
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, implied, sources, targets)
+        site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
         view = VerifyView(
             topology=stored.topology.name,
             generation=stored.generation,
@@ -102,9 +118,11 @@ class VerifyService:
             groups=groups,
             cells=cells,
             differences=(*expectation_views(stored, implied, set(sources), set(targets)), *proof.differences),
-            isolation=proof.isolation.views(),
+            isolation=proof.isolation.views(exposed=sum(view.status == "open" for view in site.views)),
             proof=proof.view(sample),
             outside=tuple(outside_view(stored, way) for way in proof.outside),
+            protections=site.summary,
+            assumptions=(*assumptions(stored.topology, site.views), *site.unread),
         )
         yield VerifyProgress(done=proof.done, total=proof.done, result=view)
 

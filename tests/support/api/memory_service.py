@@ -206,6 +206,7 @@ class MemoryService(DeclaredService):
             get=self.operation, wait=self.wait_operation, is_here_alone=lambda _: False
         )
         self.node_check = Capability(check=lambda *_: None)
+        self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(migrations=lambda: self.migration_views)
         self.switch_state = Capability(

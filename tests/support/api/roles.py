@@ -97,6 +97,7 @@ TABLE = {
     "DELETE /connections": Ask("/connections?port=80", O),
     "GET /meters": Ask("/meters", V, tenant=200),
     "GET /queues": Ask("/queues", V),
+    "GET /protections": Ask("/protections", V),
     "GET /doctor": Ask("/doctor", V),
     "GET /events:latest": Ask("/events:latest", V),
     "GET /events": Ask("/events?format=json", V),

@@ -32,8 +32,9 @@ RECEIVE = 65536
 TIMEOUT = scaled(10.0)
 """Seconds to wait for the kernel's answer."""
 
-ROOT_EVENTS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
-EVENTS = ROOT_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
+DEVICE_EVENTS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
+ROOT_EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_TC
+EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
 
 
 def _socket(groups: int, protocol: int) -> socket.socket:
@@ -159,15 +160,19 @@ class Channel:
 
     def dump(self, kind: int) -> list[bytes]:
         """The message bodies of all links, addresses, routes or qdiscs. Raises ApplyError."""
+        return self.dump_by(dump(kind))
+
+    def dump_by(self, request: bytes) -> list[bytes]:
+        """Send a dump request, and return the bodies of the replies. Raises ApplyError."""
         while True:
-            bodies, interrupted = self._dump(kind)
+            bodies, interrupted = self._dump(request)
             if not interrupted:
                 return bodies
 
-    def _dump(self, kind: int) -> tuple[list[bytes], bool]:
+    def _dump(self, request: bytes) -> tuple[list[bytes], bool]:
         """(bodies, whether a change interrupted the dump, so that some may be missing or duplicate)."""
         self._sequence += 1
-        self._send([dump(kind)], self._sequence)
+        self._send([request], self._sequence)
         bodies: list[bytes] = []
         interrupted = False
         while True:

@@ -15,9 +15,15 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel, in_thread
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
 from vswitchctl.drivers.netlink.host import HostNamespaces
+from vswitchctl.drivers.netlink.host_filters import HostFilters
+from vswitchctl.drivers.netlink.ingress_filter import (
+    FILTER_EVENTS,
+    changed_device,
+    read_filters,
+)
 from vswitchctl.drivers.netlink.link_events import concerns, outdates
 from vswitchctl.drivers.netlink.message import get_nsid
-from vswitchctl.drivers.netlink.parse import head, ingress_of, parse_nsid
+from vswitchctl.drivers.netlink.parse import Link, head, ingress_of, parse_nsid
 from vswitchctl.drivers.netlink.qdiscs import link_speeds, root_qdiscs
 from vswitchctl.drivers.netlink.reader import Assembler, read_contents, read_taps
 from vswitchctl.drivers.netlink.remover import Remover
@@ -25,6 +31,7 @@ from vswitchctl.drivers.netlink.uses import device_uses
 from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.plan import Action, Change, Failure, Kind
 from vswitchctl.model.state import ROOT, ObservedNetlink
 from vswitchctl.time_scale import scaled
@@ -84,6 +91,7 @@ class NetlinkDriver:
         self._watch.add(self._mounts, MOUNTS, URGENT)
         self._watch.add(self._wake_read, WAKE)
         self._host.channels[ROOT] = Channel(ROOT_EVENTS)
+        self._filters = HostFilters(self._host.channels[ROOT])
         self._register(ROOT)
         self._thread = threading.Thread(target=self._follow, name="netlink", daemon=True)
         self._thread.start()
@@ -137,7 +145,7 @@ class NetlinkDriver:
             self.read()
             changes, early = self._part_early(changes)
             open_channels = set(self._host.channels)
-            work = (Remover if removal else Writer)(self._host, progress or (lambda _: None))
+            work = (Remover if removal else Writer)(self._host, self._filters, progress or (lambda _: None))
             try:
                 work.run(changes)
             finally:
@@ -150,17 +158,39 @@ class NetlinkDriver:
                 self._touched(changes, work.touched)
             return [*early, *work.failures()]
 
-    def ingress_filtered(self) -> frozenset[str]:
-        """Devices in the root namespace with an ingress qdisc ('ingress' or 'clsact'), read uncached.
+    def repair_filters(self, foreign: ForeignDevices) -> Repair:
+        """Give each device the filter that protects the host's IP stack from it. Raises ApplyError."""
+        with self._lock:
+            self.read()
+            return self._filters.repair(self._host.contents[ROOT], foreign, self.read)
 
-        Raises ApplyError.
+    def read_protections(self, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
+        """Read from the kernel whether each device has the filter that it needs. Raises ApplyError."""
+        with self._lock:
+            self.read()
+            return self._filters.report(self._host.contents[ROOT], foreign)
+
+    def seal_kernel_ports(self) -> None:
+        """Protect the host from our ports before the kernel datapath is deleted. Raises ApplyError."""
+        with self._lock:
+            self.read()
+            self._filters.seal_kernel_ports(self._host.contents[ROOT])
+
+    def ingress_filtered(self) -> frozenset[str]:
+        """Return the devices in the root namespace that have an ingress qdisc ('ingress' or 'clsact').
+
+        A device is left out if our own filter is its only ingress filter. Raises ApplyError.
         """
         with self._lock:
             self.read()
             bodies = self._host.channels[ROOT].dump(rtnl.RTM_GETQDISC)
             links = self._host.contents[ROOT].by_index
             filtered_links = (links.get(index) for index in map(ingress_of, bodies) if index is not None)
-            return frozenset(link.name for link in filtered_links if link is not None)
+            return frozenset(link.name for link in filtered_links if link and not self._has_only_ours(link))
+
+    def _has_only_ours(self, link: Link) -> bool:
+        filters = read_filters(self._host.channels[ROOT], link.index)
+        return filters.ours is not None and not filters.others
 
     def uses(self, names: Collection[str]) -> dict[str, DeviceUse]:
         """How the host itself uses these devices of the root namespace, read uncached. Raises ApplyError."""
@@ -229,7 +259,9 @@ class NetlinkDriver:
         links: set[int] = set()
 
         def look(kind: int, body: bytes) -> None:
-            if name in self._dirty:
+            if name == ROOT:
+                self._forget_changed_filters(kind, body)
+            if name in self._dirty or kind in FILTER_EVENTS:
                 return
             if contents is not None and not concerns(contents, kind, body):
                 self._outdated = self._outdated or (name == ROOT and outdates(contents, kind, body))
@@ -241,8 +273,15 @@ class NetlinkDriver:
 
         if self._host.channels[name].drain(look):
             self._mark(name)
+            self._filters.forget_all()
         self._news = self._news or not links <= self._dirty_links
         self._dirty_links |= links
+
+    def _forget_changed_filters(self, kind: int, body: bytes) -> None:
+        if kind in FILTER_EVENTS and (index := changed_device(body)) is not None:
+            self._news = self._filters.forget(index) or self._news
+        elif kind == rtnl.RTM_DELLINK:
+            self._filters.forget(head(body)[1])
 
     def _mark(self, name: str) -> None:
         self._news = self._news or name not in self._dirty

@@ -60,7 +60,7 @@ def _seen(link: Link, contents: Contents) -> tuple[object, ...]:
 
 
 def _details(link: Link) -> tuple[object, ...]:
-    return link.mac, link.mtu, link.up
+    return link.mac, link.mtu, link.up, link.master
 
 
 def outdates(contents: Contents, kind: int, body: bytes) -> bool:

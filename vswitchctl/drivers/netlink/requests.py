@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.host import HostNamespaces
+from vswitchctl.drivers.netlink.host_filters import HostFilters
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.model.plan import Change, Failure
 
@@ -37,8 +38,9 @@ class Batch:
 class Work:
     """One call of `apply`: its failures, and the namespaces that must be read again."""
 
-    def __init__(self, host: HostNamespaces, progress: Callable[[int], None]) -> None:
+    def __init__(self, host: HostNamespaces, filters: HostFilters, progress: Callable[[int], None]) -> None:
         self.host = host
+        self.filters = filters
         self.touched: set[str] = set()
         self._progress = progress
         self._failed: dict[int, Failure] = {}

@@ -14,8 +14,10 @@ from contextlib import suppress
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED, guard, unguard
 from vswitchctl.drivers.netlink.bridge_port import port_settings
+from vswitchctl.drivers.netlink.needed_filters import is_kernel_port
 from vswitchctl.drivers.netlink.parse import TAP, Link
 from vswitchctl.drivers.netlink.requests import Batch, Work
+from vswitchctl.model.host_protection import HostFilter
 from vswitchctl.model.plan import Change
 from vswitchctl.model.state import ROOT, TapSpec
 
@@ -37,6 +39,7 @@ def take(work: Work, changes: Sequence[Change]) -> None:
     batch = Batch()
     if any(not change.desired.master for change in changes):
         _keep_apart()
+    _protect(work, changes)
     for change in changes:
         name, spec = str(change.key), change.desired
         link = _tap(work, name)
@@ -87,6 +90,27 @@ def give_back(work: Work, changes: Sequence[Change]) -> None:
         with suppress(OSError):  # a kernel without nftables for bridges
             unguard()
     work.done(len(changes))
+
+
+def _protect(work: Work, changes: Sequence[Change]) -> None:
+    """Give each TAP device its filter before the device leaves a Linux bridge or is set up.
+
+    A device that is already up and in no bridge gets its filter later in the pass. By then it is known
+    whether the device has become a port of the kernel datapath, and so needs no filter.
+    """
+    root, filters = work.host.contents[ROOT], dict[int, HostFilter]()
+    for change in changes:
+        link = _tap(work, str(change.key))
+        if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):
+            continue
+        if change.desired.master in root.links and root.links[change.desired.master].owner is None:
+            continue  # the device goes into another program's bridge
+        if change.desired.master:
+            filters[link.index] = HostFilter.LINK_LOCAL
+        elif link.master or not link.up:
+            work.filters.drop_ingress_qdisc(link.index)
+            filters[link.index] = HostFilter.ALL
+    work.filters.prepare(filters)
 
 
 def _keep_apart() -> None:

@@ -9,8 +9,8 @@ from __future__ import annotations
 import errno
 import os
 from collections import defaultdict
-from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
 
 from pyroute2.netlink import rtnl
 
@@ -18,11 +18,13 @@ from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plug
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel, in_thread
 from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
 from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, place, taken
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
+from vswitchctl.model.host_protection import HostFilter
 from vswitchctl.model.plan import Change, Kind
 from vswitchctl.model.state import ROOT, LinuxBridgeSpec, NamespaceSpec, RouteSpec, VethEnd, VethSpec
 
@@ -138,6 +140,7 @@ class Writer(Work):
             if id(change) not in self._placement.bridges:
                 made.add(change, message.new_bridge(str(change.key), change.desired.mtu))
         self.send(ROOT, made, taken)
+        self._protect({str(change.key): HostFilter.ALL for change in self.good(changes)})
         for change in self.good(changes):
             spec: LinuxBridgeSpec = change.desired
             name = str(change.key)
@@ -160,6 +163,7 @@ class Writer(Work):
     def _veths(self, changes: Sequence[Change]) -> None:
         ready = [change for change in self.good(changes) if self._has_its_place(change)]
         self._make([change for change in ready if id(change) not in self._placement.pairs])
+        self._protect(dict(self._end_filters(ready)))
         batches = defaultdict[str, Batch](Batch)
         for change in self.good(ready):
             for end in _ends(change):
@@ -171,6 +175,29 @@ class Writer(Work):
             for end in _ends(change):
                 self._set_checksum(change, end)
         self.done(len(changes))
+
+    def _end_filters(self, changes: Sequence[Change]) -> Iterator[tuple[str, HostFilter]]:
+        """Yield the name and the filter of each veth end in the root namespace that needs a filter.
+
+        An end that will become a port of the kernel datapath needs the filter until it is that port.
+        """
+        root = self.host.contents[ROOT]
+        for change in self.good(changes):
+            kept = self._placement.pairs.get(id(change), ())
+            ports = {
+                end.link.name for end in kept if end.namespace == ROOT and is_kernel_port(root, end.link)
+            }
+            for end in () if is_host_port(change.owner) else _ends(change):
+                if end.namespace == ROOT and end.name not in ports:
+                    yield end.name, HostFilter.LINK_LOCAL if end.master else HostFilter.ALL
+
+    def _protect(self, filters: Mapping[str, HostFilter]) -> None:
+        """Give devices of the root namespace their filters. A new device is still down at this point."""
+        by_index = {}
+        for name, kind in filters.items():
+            with suppress(OSError):  # the device is gone again, which the next request for it reports
+                by_index[self.host.channels[ROOT].index(name)] = kind
+        self.filters.prepare(by_index)
 
     def _has_its_place(self, change: Change) -> bool:
         """Whether the namespaces of both ends exist and are owned, and their Linux bridges exist."""

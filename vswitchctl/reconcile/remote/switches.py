@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from vswitchctl.memo import same
 from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.plan import Change, Failure
@@ -53,6 +54,12 @@ class NoKernel:
 
     def ingress_filtered(self) -> frozenset[str]:
         return frozenset()
+
+    def repair_filters(self, foreign: ForeignDevices) -> Repair:
+        return Repair()
+
+    def read_protections(self, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
+        return ()
 
     def uses(self, names: Collection[str]) -> Mapping[str, DeviceUse]:
         return {}

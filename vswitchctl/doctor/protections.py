@@ -1,0 +1,27 @@
+"""Report the devices and services through which an endpoint could get around the OpenFlow tables."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.verify import ProtectionView
+
+_finding = partial(FindingView, area="paths", check="host protection")
+
+
+def findings(protections: Sequence[ProtectionView]) -> Iterator[FindingView]:
+    """Yield an error for each missing protection, and a warning for each gap that the user can close."""
+    for view in protections:
+        if view.remedy:
+            yield _finding(
+                level="warning" if view.status == "assumed" else "error",
+                found=view.reason,
+                remedy=view.remedy,
+                topology=view.topology,
+                entity=view.entity,
+            )
+    checked = [view for view in protections if view.status != "assumed"]
+    if checked and all(view.status == "protected" for view in checked):
+        yield _finding(level="ok", found=f"all {len(checked)} devices and services are protected")

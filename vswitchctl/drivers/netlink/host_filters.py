@@ -1,0 +1,167 @@
+"""Add, repair and delete the ingress filters that protect the host's IP stack, and report their state."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from typing import Final
+
+from vswitchctl.drivers.netlink import ingress_filter
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.ingress_filter import IngressFilters, read_filters
+from vswitchctl.drivers.netlink.needed_filters import Need, needed_filters
+from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
+
+NO_FILTER: Final = "device '{}' lacks the tc filter that keeps endpoints away from the host's IP stack"
+PRECEDED: Final = (
+    "device '{}' has another program's tc ingress filter that runs before the filter that keeps endpoints "
+    "away from the host's IP stack"
+)
+BLOCKED: Final = "device '{}' has a tc ingress filter of vswitchctl that drops its traffic"
+
+
+class HostFilters:
+    """Manages the filters in the root namespace. The caller must hold the lock of the netlink driver.
+
+    The filters of a device are cached until the kernel reports a change of them.
+    """
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+        self._cached: dict[int, IngressFilters] = {}
+        self._in_order: tuple[Contents, ForeignDevices] | None = None
+
+    def forget(self, index: int) -> bool:
+        """Discard what is cached about a device, and return whether there was anything."""
+        was_cached = self._cached.pop(index, None) is not None
+        if was_cached:
+            self._in_order = None
+        return was_cached
+
+    def forget_all(self) -> None:
+        """Discard the whole cache. This is needed if the kernel has dropped events."""
+        self._cached.clear()
+        self._in_order = None
+
+    def prepare(self, filters: Mapping[int, HostFilter]) -> None:
+        """Give devices their filters before they are set up, or leave a bridge. Raises ApplyError.
+
+        The keys of `filters` are device indexes. A filter that drops every frame is kept, because the device
+        is not in its new bridge yet. If the kernel refuses a filter, the next `repair` reports the error.
+        """
+        self._set(
+            {
+                index: kind
+                for index, kind in filters.items()
+                if self._filters(index).ours not in (kind, HostFilter.ALL)
+            }
+        )
+
+    def drop_ingress_qdisc(self, index: int) -> None:
+        """Delete a qdisc of the kind `ingress`, which Open vSwitch would delete together with our filter."""
+        self.forget(index)
+        self._channel.run([ingress_filter.delete_qdisc(index, "ingress")])
+
+    def seal_kernel_ports(self, root: Contents) -> None:
+        """Give our ports of the kernel datapath a filter, because the datapath is about to be deleted.
+
+        The next `repair` deletes the filter from each device that is a port again. Raises ApplyError.
+        """
+        needs = self._needs(root, ForeignDevices(), self._filters)
+        self.prepare({need.link.index: HostFilter.ALL for need in needs if need.owner and need.kind is None})
+
+    def repair(self, root: Contents, foreign: ForeignDevices, take_events: Callable[[], object]) -> Repair:
+        """Give every device the filter that it needs, and delete unneeded filters. Raises ApplyError.
+
+        The function `take_events` consumes the kernel's events. It is called between the changes and reading
+        the devices back, so that the events of our own changes do not cause another reconcile pass.
+        """
+        if self._in_order is not None and self._in_order[0] is root and self._in_order[1] == foreign:
+            return Repair()
+        needs = self._needs(root, foreign, self._filters)
+        wrong = [need for need in needs if _state(need, self._filters(need.link.index))[0]]
+        if not wrong:
+            self._in_order = root, foreign
+            return Repair()
+        lacking = {need.link.index for need in wrong if self._filters(need.link.index).ours is None}
+        errors = self._set({need.link.index: need.kind for need in wrong if need.kind is not None})
+        errors |= self._delete(need.link.index for need in wrong if need.kind is None)
+        take_events()
+        return self._result(wrong, lacking, errors)
+
+    def report(self, root: Contents, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
+        """Return the state of each device that receives frames from endpoints, without using the cache."""
+        filters_of = cache(partial(read_filters, self._channel))
+        return tuple(
+            DeviceProtection(need.owner, need.link.name, *_state(need, filters_of(need.link.index)))
+            for need in self._needs(root, foreign, filters_of)
+            if need.owner is not None
+        )
+
+    @staticmethod
+    def _needs(
+        root: Contents, foreign: ForeignDevices, filters_of: Callable[[int], IngressFilters]
+    ) -> Iterator[Need]:
+        return needed_filters(root, foreign, lambda index: filters_of(index).ours is not None)
+
+    def _filters(self, index: int) -> IngressFilters:
+        if index not in self._cached:
+            self._cached[index] = read_filters(self._channel, index)
+        return self._cached[index]
+
+    def _result(self, wrong: Sequence[Need], lacking: set[int], errors: Mapping[int, OSError]) -> Repair:
+        """Read the changed devices back, and sort them into repaired and failed devices."""
+        added, failed = list[DeviceProtection](), list[DeviceProtection]()
+        for need in wrong:
+            index, error = need.link.index, errors.get(need.link.index)
+            if need.owner is None or (error is not None and error.errno == errno.ENODEV):
+                continue
+            problem, exposed = _state(need, self._filters(index))
+            if problem:
+                cause = "" if error is None else f": the kernel replied: {error.strerror}"
+                failed.append(DeviceProtection(need.owner, need.link.name, problem + cause, exposed))
+            elif index in lacking:
+                added.append(DeviceProtection(need.owner, need.link.name))
+        return Repair(tuple(added), tuple(failed))
+
+    def _set(self, filters: Mapping[int, HostFilter]) -> dict[int, OSError]:
+        """Add or replace filters, and return the errors by device index.
+
+        All qdiscs are added first. The first filter of a qdisc waits for an RCU grace period that began when
+        the qdisc was created (mini_qdisc_pair_swap in net/sched/sch_generic.c), so the devices share one
+        wait.
+        """
+        qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
+        errors = self._run({index: ingress_filter.set_filter(index, kind) for index, kind in filters.items()})
+        causes = {index: error for index, error in qdisc_errors.items() if error.errno != errno.EEXIST}
+        return {index: causes.get(index, error) for index, error in errors.items()}
+
+    def _delete(self, indexes: Iterable[int]) -> dict[int, OSError]:
+        """Delete our filters, and the qdiscs that have no other filter. Return the errors by device index."""
+        shared = {
+            index: self._filters(index).others or ingress_filter.has_egress_filters(self._channel, index)
+            for index in indexes
+        }
+        errors = self._run({index: ingress_filter.delete_filter(index) for index in shared})
+        self._run(
+            {index: ingress_filter.delete_qdisc(index, "clsact") for index in shared if not shared[index]}
+        )
+        return errors
+
+    def _run(self, requests: Mapping[int, bytes]) -> dict[int, OSError]:
+        for index in requests:
+            self.forget(index)
+        replies = zip(requests, self._channel.run(list(requests.values())), strict=True)
+        return {index: error for index, error in replies if error is not None}
+
+
+def _state(need: Need, filters: IngressFilters) -> tuple[str, bool]:
+    """Return what is wrong with the filters of a device, and whether frames can reach the host."""
+    name = need.link.name
+    if filters.ours is need.kind:
+        return (PRECEDED.format(name), True) if filters.preceded else ("", False)
+    if need.kind is None or filters.ours is HostFilter.ALL:
+        return BLOCKED.format(name), False
+    return NO_FILTER.format(name), True

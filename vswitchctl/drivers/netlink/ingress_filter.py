@@ -1,0 +1,153 @@
+"""Encode and decode the tc ingress filter that keeps frames away from the host's IP stack.
+
+The filter is a classic BPF program in direct-action mode (tc-bpf(8)). The kernel runs it after it has given
+the frame to packet sockets, and before a bridge or the IP stack receives the frame
+(__netif_receive_skb_core in net/core/dev.c). The filter belongs to the device, so it needs no running daemon,
+and `nft flush ruleset` does not affect it.
+
+The filter is attached to a `clsact` qdisc. When Open vSwitch opens a port, it deletes a qdisc of the kind
+`ingress`, but not a `clsact` qdisc (netdev_linux_set_policing in its lib/netdev-linux.c).
+
+The file scripts/debian/libvirt-hook contains the same programs in the notation of tc(8).
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
+
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H_INGRESS, attribute, request
+from vswitchctl.drivers.netlink.parse import attributes
+from vswitchctl.model.host_protection import HostFilter
+
+PRIORITY, HANDLE = 1, 0x76
+"""The priority and the handle of our filter. The handle is the filter's ownership mark."""
+
+QDISC_HANDLE, INGRESS_HOOK, EGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
+"""These handles are defined in linux/pkt_sched.h. A qdisc of the kind `ingress` accepts INGRESS_HOOK, too."""
+
+TCA_KIND, TCA_OPTIONS, TCA_CHAIN = 1, 2, 11
+TCA_BPF_OPS_LEN, TCA_BPF_OPS, TCA_BPF_FLAGS, TCA_BPF_FLAG_ACT_DIRECT = 4, 5, 8, 1
+TC_ACT_SHOT, TC_ACT_UNSPEC = 2, 0xFFFFFFFF
+"""These numbers are defined in linux/rtnetlink.h and linux/pkt_cls.h."""
+
+LOAD_WORD, LOAD_HALF_WORD, JUMP_IF_EQUAL, JUMP_IF_GREATER, RETURN = 0x20, 0x28, 0x15, 0x25, 0x06
+"""These opcodes of classic BPF are described in Documentation/networking/filter.rst of Linux."""
+
+ETH_P_ALL: Final = 3
+
+PROGRAMS: Final[Mapping[HostFilter, tuple[tuple[int, int, int, int], ...]]] = {
+    HostFilter.ALL: ((RETURN, 0, 0, TC_ACT_SHOT),),
+    # A bridge passes frames for 01:80:c2:00:00:01 to 01:80:c2:00:00:0f to the host on the port that received
+    # them, even if they contain IP (br_handle_frame in net/bridge/br_input.c). A bridge without STP forwards
+    # frames for 01:80:c2:00:00:00 like any other multicast.
+    HostFilter.LINK_LOCAL: (
+        (LOAD_WORD, 0, 0, 0),
+        (JUMP_IF_EQUAL, 0, 4, 0x0180C200),
+        (LOAD_HALF_WORD, 0, 0, 4),
+        (JUMP_IF_EQUAL, 2, 0, 0),
+        (JUMP_IF_GREATER, 1, 0, 0x0F),
+        (RETURN, 0, 0, TC_ACT_SHOT),
+        (RETURN, 0, 0, TC_ACT_UNSPEC),
+    ),
+}
+"""The instructions of each filter: opcode, jump if true, jump if false, and operand."""
+
+_BYTECODE: Final = {
+    kind: b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
+    for kind, program in PROGRAMS.items()
+}
+_KINDS: Final = {bytecode: kind for kind, bytecode in _BYTECODE.items()}
+_DIRECT_ACTION: Final = struct.pack("=I", TCA_BPF_FLAG_ACT_DIRECT)
+_PRIORITY_AND_PROTOCOL: Final = PRIORITY << 16 | socket.htons(ETH_P_ALL)
+
+FILTER_EVENTS: Final = frozenset(
+    {rtnl.RTM_NEWQDISC, rtnl.RTM_DELQDISC, rtnl.RTM_NEWTFILTER, rtnl.RTM_DELTFILTER}
+)
+
+
+class IngressFilters(NamedTuple):
+    """The ingress filters of one device.
+
+    `ours` is our filter, if the device has it. `preceded` is true if another program's filter runs before our
+    filter, and could let frames pass. `others` is true if another program has any filter on the device.
+    """
+
+    ours: HostFilter | None = None
+    preceded: bool = False
+    others: bool = False
+
+
+def add_qdisc(index: int) -> bytes:
+    """Return the request that adds a clsact qdisc. The kernel replies EEXIST if the device has one."""
+    return request(rtnl.RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, _qdisc(index, "clsact"))
+
+
+def delete_qdisc(index: int, kind: str) -> bytes:
+    """Return the request that deletes the device's ingress qdisc, if the qdisc is of this kind."""
+    return request(rtnl.RTM_DELQDISC, 0, _qdisc(index, kind))
+
+
+def set_filter(index: int, kind: HostFilter) -> bytes:
+    """Return the request that adds our filter, or replaces its program atomically."""
+    options = (
+        attribute(TCA_BPF_OPS_LEN, struct.pack("=H", len(PROGRAMS[kind])))
+        + attribute(TCA_BPF_OPS, _BYTECODE[kind])
+        + attribute(TCA_BPF_FLAGS, _DIRECT_ACTION)
+    )
+    body = _filter(index) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
+    return request(rtnl.RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_REPLACE, body)
+
+
+def delete_filter(index: int) -> bytes:
+    """Return the request that deletes our filter and leaves the qdisc in place."""
+    return request(rtnl.RTM_DELTFILTER, 0, _filter(index))
+
+
+def read_filters(channel: Channel, index: int) -> IngressFilters:
+    """Read the ingress filters of a device from the kernel. Raises ApplyError."""
+    # The kernel lists filters in the order in which they run. An entry with the handle 0 is only a heading.
+    kinds = [_our_kind(body) for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
+    ours = next(filter(None, kinds), None)
+    return IngressFilters(ours, preceded=ours is not None and kinds[0] is None, others=None in kinds)
+
+
+def has_egress_filters(channel: Channel, index: int) -> bool:
+    """Return whether the device's clsact qdisc has egress filters. Raises ApplyError."""
+    return bool(_dump(channel, index, EGRESS_HOOK))
+
+
+def changed_device(body: bytes) -> int | None:
+    """Return the index of the device if a tc event concerns its ingress qdisc or a filter there."""
+    _, index, _, parent, _ = QDISC.unpack_from(body)
+    return index if parent in (TC_H_INGRESS, INGRESS_HOOK, QDISC_HANDLE) else None
+
+
+def _qdisc(index: int, kind: str) -> bytes:
+    return QDISC.pack(0, index, QDISC_HANDLE, TC_H_INGRESS, 0) + attribute(TCA_KIND, kind.encode() + b"\0")
+
+
+def _filter(index: int) -> bytes:
+    return QDISC.pack(0, index, HANDLE, INGRESS_HOOK, _PRIORITY_AND_PROTOCOL) + attribute(TCA_KIND, b"bpf\0")
+
+
+def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
+    header = HEADER.pack(HEADER.size + QDISC.size, rtnl.RTM_GETTFILTER, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
+    return channel.dump_by(header + QDISC.pack(0, index, 0, hook, 0))
+
+
+def _our_kind(body: bytes) -> HostFilter | None:
+    """Return which of our filters a listed filter is, or None if it is another program's or was altered."""
+    _, _, handle, _, priority_and_protocol = QDISC.unpack_from(body)
+    fields = attributes(body, QDISC.size)
+    in_first_chain = not any(fields.get(TCA_CHAIN, b""))
+    if (handle, priority_and_protocol) != (HANDLE, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
+        return None
+    options = attributes(fields.get(TCA_OPTIONS, b""), 0)
+    is_direct = fields.get(TCA_KIND) == b"bpf\0" and options.get(TCA_BPF_FLAGS) == _DIRECT_ACTION
+    return _KINDS.get(options.get(TCA_BPF_OPS, b"")) if is_direct else None

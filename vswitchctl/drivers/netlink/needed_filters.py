@@ -1,0 +1,110 @@
+"""Decide which ingress filter each device needs, so that no endpoint reaches the host's IP stack.
+
+The decision depends only on where a device is now. It therefore also holds for devices that an earlier
+release created, and for a device that is between two bridges.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
+from vswitchctl.drivers.netlink.host import Contents
+from vswitchctl.drivers.netlink.parse import TAP, Link
+from vswitchctl.drivers.netlink.uses import ON_TOP
+from vswitchctl.model.host_protection import ForeignDevices, HostFilter
+from vswitchctl.model.state import Owner
+
+KERNEL_DATAPATH: Final = "openvswitch"
+"""The kind of `ovs-system`, which is the master of every port of the kernel datapath."""
+
+
+class Need(NamedTuple):
+    """A device, and the filter that it needs. `kind` is None if the device must not have our filter."""
+
+    link: Link
+    owner: Owner | None
+    kind: HostFilter | None
+
+
+def needed_filters(
+    root: Contents, foreign: ForeignDevices, has_filter: Callable[[int], bool]
+) -> Iterator[Need]:
+    """Yield the need of each device in the root namespace that has our filter or may get it.
+
+    The function `has_filter` returns whether the device with an index has our filter now.
+    """
+    for link in root.by_index.values():
+        owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
+        if foreign.uplinks is not None and link.name in foreign.uplinks and link.marked is None:
+            is_idle = not _is_used_by_host(root, link)
+            yield (
+                Need(link, foreign.uplinks[link.name], HostFilter.ALL) if is_idle else Need(link, None, None)
+            )
+        elif link.kind == TAP:
+            yield _tap_need(root, link, foreign, has_filter)
+        elif link.kind == "bridge":
+            if owner is not None:
+                yield Need(link, owner, HostFilter.ALL)
+        elif owner is not None:
+            if not is_host_port(owner):
+                yield Need(link, owner, _veth_filter(root, link))
+        elif has_filter(link.index) and (foreign.uplinks is not None or _is_used_by_host(root, link)):
+            yield Need(link, None, None)
+
+
+def is_host_port(owner: Owner) -> bool:
+    """Return whether a veth pair connects the host itself to a bridge, as `shared_with_host` requests.
+
+    That pair belongs to the uplink's node. Every other pair belongs to a link or to a network.
+    """
+    return owner.entity.startswith("nodes/")
+
+
+def is_kernel_port(root: Contents, link: Link) -> bool:
+    """Return whether a device is a port of the kernel datapath.
+
+    The kernel datapath consumes every frame of its ports, so such a port needs no filter. A filter would run
+    before Open vSwitch, and would drop the endpoint's traffic.
+    """
+    master = root.by_index.get(link.master)
+    return master is not None and master.kind == KERNEL_DATAPATH
+
+
+def _is_used_by_host(root: Contents, link: Link) -> bool:
+    """Return whether a device has an IP address or a master, or carries a device such as a VLAN device."""
+    return bool(root.everyones.get(link.index) or link.master) or any(
+        upper.kind in ON_TOP and upper.peer == link.index and upper.peer_nsid is None
+        for upper in root.by_index.values()
+    )
+
+
+def _bridge_owner(bridge: Link, foreign: ForeignDevices) -> Owner | None:
+    return bridge.owner or foreign.bridges.get(bridge.name)
+
+
+def _linux_bridge_of(root: Contents, link: Link) -> Link | None:
+    master = root.by_index.get(link.master)
+    return master if master is not None and master.kind == "bridge" else None
+
+
+def _veth_filter(root: Contents, link: Link) -> HostFilter | None:
+    if is_kernel_port(root, link):
+        return None
+    return HostFilter.ALL if _linux_bridge_of(root, link) is None else HostFilter.LINK_LOCAL
+
+
+def _tap_need(root: Contents, link: Link, foreign: ForeignDevices, has_filter: Callable[[int], bool]) -> Need:
+    owner, bridge = link.marked, _linux_bridge_of(root, link)
+    if is_kernel_port(root, link):
+        return Need(link, owner, None)
+    # When libvirtd starts, it may put a TAP device back into a Linux bridge. The TAP keeps its group then.
+    if owner is not None and (bridge is None or link.group == PLUGGED):
+        return Need(link, owner, HostFilter.ALL)
+    bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)
+    if bridge_owner is not None and (
+        owner is not None or link.name in foreign.taps or has_filter(link.index)
+    ):
+        return Need(link, owner or bridge_owner, HostFilter.LINK_LOCAL)
+    return Need(link, None, None)

@@ -1,0 +1,170 @@
+"""List the protections that work outside the OpenFlow tables, as the kernel has them now.
+
+`doctor` and `verify` both read this list.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+
+from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
+from vswitchctl.model.domains import DomainInterface, ObservedDomains
+from vswitchctl.model.host_protection import DeviceProtection
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import is_ours
+from vswitchctl.model.placement import local_part
+from vswitchctl.model.state import DesiredState, Device, NamespaceSpec
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
+from vswitchctl.model.verify import ProtectionView
+from vswitchctl.reconcile.loop import Loop
+
+FILTER_REMEDY = (
+    "The daemon repairs the filter while it runs. If the problem remains, check that the kernel has the "
+    "modules "
+    "sch_ingress and cls_bpf, and delete other programs' filters of priority 1: tc filter show dev {} ingress"
+)
+FORWARDING_REMEDY = "The daemon repairs the service while it runs. Restart the daemon: vswitchctl restart"
+NIC_REMEDY = "Write 'libvirt: true' in the network, and name that network as the NIC's source in libvirt."
+UPLINK_REMEDY = (
+    "If the host belongs in this network, write 'shared_with_host: true'. Otherwise give the network a VLAN "
+    "tag, or move the host's addresses to another device."
+)
+
+
+class ProtectionService:
+    """Reads the protections of this host. Any thread may use it, and it does not wait for the loop."""
+
+    def __init__(self, read_intent: Callable[[], Intent], loop: Loop) -> None:
+        self._read_intent = read_intent
+        self._loop = loop
+
+    def views(self) -> tuple[ProtectionView, ...]:
+        """Return the protections of this host, and the places that cannot have any. Raises ApplyError."""
+        loop = self._loop
+        netlink, filters = loop.netlink.read(), loop.state.protection.report()
+        domains = ObservedDomains() if loop.domains is None else loop.domains.read()
+        desired, filtered = loop.current()[0].desired, {protection.device for protection in filters}
+        views = [*filter_views(filters), *service_views(netlink.owned.namespaces)]
+        for stored in self._read_intent().values():
+            local = local_part(stored.topology, loop.host, stored.home)
+            views += _uplink_views(local, desired, netlink.addressed, filtered)
+            views += _nic_views(local, domains)
+        return tuple(views)
+
+
+def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView]:
+    """Describe the filter of each device that receives frames from endpoints."""
+    for owner, device, problem, exposed in filters:
+        yield ProtectionView(
+            topology=owner.topology,
+            entity=owner.entity,
+            name=device,
+            kind="filter",
+            status="open" if exposed else "blocked" if problem else "protected",
+            reason=problem,
+            remedy=FILTER_REMEDY.format(device) if problem else "",
+        )
+
+
+def service_views(namespaces: Mapping[str, NamespaceSpec]) -> Iterator[ProtectionView]:
+    """Check for each DHCP and DNS service that its namespace forwards no packets."""
+    for name, spec in namespaces.items():
+        if not spec.owner.entity.startswith("networks/"):
+            continue
+        try:
+            problem = f"the DHCP and DNS service in namespace '{name}' forwards packets past the ACLs"
+            problem = problem if forwards_packets(name) else ""
+        except OSError as error:
+            problem = f"cannot check whether the DHCP and DNS service in namespace '{name}' forwards: {error}"
+        yield ProtectionView(
+            topology=spec.owner.topology,
+            entity=spec.owner.entity,
+            name=name,
+            kind="service",
+            status="open" if problem else "protected",
+            reason=problem,
+            remedy=FORWARDING_REMEDY if problem else "",
+        )
+
+
+def _uplink_views(
+    local: Topology, desired: DesiredState, devices: Mapping[str, Device], filtered: Set[str]
+) -> Iterator[ProtectionView]:
+    """Name the uplinks that lead to the host's IP stack."""
+    on_shared_lan = {
+        end for topology, *ends in desired.lan_uplinks.values() if topology == local.name for end in ends
+    }
+    for name, bridge in (way for link in local.links for way in link.ways):
+        uplink, spec = local.nodes.get(name), desired.ovs.bridges.get(bridge)
+        if not isinstance(uplink, Uplink) or spec is None:
+            continue
+        for device in uplink.interfaces:
+            peers, remedy = devices[device].peers if device in devices else (), ""
+            if peers:
+                reason = f"uplink '{name}' leads to the host's own device '{min(peers)}'"
+            elif uplink.network is None or device in filtered:
+                continue
+            elif uplink.shared_with_host:
+                reason = f"uplink '{name}' puts the host into network '{uplink.network}'"
+            elif spec.datapath_type == "netdev":
+                reason = (
+                    f"uplink '{name}' is on the userspace datapath, so the host's IP stack also receives the "
+                    f"frames of network '{uplink.network}' that arrive on device '{device}'"
+                )
+                remedy = UPLINK_REMEDY if name in on_shared_lan else ""
+            else:
+                continue
+            yield ProtectionView(
+                topology=local.name,
+                entity=f"nodes/{name}",
+                name=device,
+                kind="uplink",
+                status="assumed",
+                reason=reason,
+                remedy=remedy,
+            )
+
+
+def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[ProtectionView]:
+    """Name the NICs that are unprotected from the start of their VM until the daemon connects them."""
+    nics = {
+        (name, nic.mac): nic
+        for domain in domains.domains
+        for name in (domain.name, domain.uuid)
+        for nic in domain.interfaces
+    }
+    own_bridges = {name for name, node in local.nodes.items() if _is_own_linux_bridge(node)}
+    own_networks = {network.name for network in domains.networks if is_ours(network.uuid)}
+    for end, bridge in (way for link in local.links for way in link.ways) if nics else ():
+        name, mac = split_end(end)
+        vm, target = local.nodes.get(name), local.nodes.get(bridge)
+        nic = nics.get((vm.domain, mac)) if isinstance(vm, Vm) else None
+        if nic is None or not (isinstance(target, Bridge) or bridge in own_bridges):
+            continue
+        place = _first_place(nic, own_bridges, own_networks)
+        if place:
+            yield ProtectionView(
+                topology=local.name,
+                entity=f"interfaces/{end}",
+                name=end,
+                kind="nic",
+                status="assumed",
+                reason=f"libvirt {place} when the VM starts, so the VM can reach the host until the daemon "
+                f"has connected NIC {end}",
+                remedy="" if nic.type == "ethernet" else NIC_REMEDY,
+            )
+
+
+def _is_own_linux_bridge(node: object) -> bool:
+    return isinstance(node, LinuxBridge) and not node.external
+
+
+def _first_place(nic: DomainInterface, own_bridges: Set[str], own_networks: Set[str]) -> str:
+    """Return what libvirt does with the TAP device of a NIC, or '' if the device is protected there."""
+    if nic.type == "ethernet":
+        return "leaves the TAP device in the host's network namespace"
+    if nic.type == "network" and nic.source not in own_networks:
+        return f"puts the TAP device into its network '{nic.source}'"
+    if nic.type == "bridge" and (nic.bridge or nic.source) not in own_bridges:
+        return f"puts the TAP device into bridge '{nic.bridge or nic.source}'"
+    return ""

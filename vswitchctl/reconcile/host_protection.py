@@ -1,0 +1,102 @@
+"""Keep the filters that protect the host's IP stack in place, and report the devices that lack them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+
+from vswitchctl.compiler.libvirt_networks import own_networks
+from vswitchctl.drivers.libvirt.driver import LibvirtDriver
+from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.domains import ObservedDomains
+from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import OwnNetwork, is_ours, libvirt_names
+from vswitchctl.model.state import DesiredState, Owner, Remark
+from vswitchctl.model.topology import Uplink
+from vswitchctl.reconcile.protocol import Netlink
+
+LOG = logging.getLogger(__name__)
+
+NO_DOMAINS = ObservedDomains()
+
+MAX_NAMED_DEVICES = 5
+"""The maximum number of devices that one line of the log names."""
+
+
+def foreign_devices(
+    networks: Mapping[Owner, OwnNetwork], domains: ObservedDomains, uplinks: Mapping[str, Owner] | None
+) -> ForeignDevices:
+    """Return the devices without our ownership mark that may need a filter.
+
+    A network of a deleted topology stays in libvirt while domains use it, so its bridge is included.
+    """
+    bridges = {
+        network.bridge: Owner("", f"networks/{network.name}")
+        for network in domains.networks
+        if is_ours(network.uuid)
+    }
+    bridges |= {network.bridge: owner for owner, network in networks.items()}
+    taps = frozenset(nic.device for domain in domains.domains if domain.active for nic in domain.interfaces)
+    return ForeignDevices(bridges, taps, uplinks)
+
+
+def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Owner]:
+    """Return the uplink devices on which the untagged frames of other hosts' endpoints reach the IP stack.
+
+    This only happens on the userspace datapath. An uplink with `shared_with_host` is left out, because that
+    key puts the host into the network. Linux discards tagged frames unless it has a VLAN device for the tag.
+    """
+    devices: dict[str, Owner] = {}
+    for key, (topology, *ends) in desired.lan_uplinks.items():
+        if topology not in intent or desired.ovs.bridges[key.bridge].datapath_type != "netdev":
+            continue
+        for end in ends:
+            node = intent[topology].topology.nodes.get(end)
+            if isinstance(node, Uplink) and node.network is not None and not node.shared_with_host:
+                devices |= dict.fromkeys(node.interfaces, Owner(topology, f"nodes/{end}"))
+    return devices
+
+
+class HostProtection:
+    """Repairs the filters during each reconcile pass. Only `report` may be called without the loop's lock."""
+
+    def __init__(self, host: str, netlink: Netlink, domains: LibvirtDriver | None) -> None:
+        self._host = host
+        self._netlink = netlink
+        self._domains = domains
+        self._own_networks, self._foreign_devices = Latest(own_networks), Latest(foreign_devices)
+        self._same_uplinks = Steady[Mapping[str, Owner]]()
+        self._networks: Mapping[Owner, OwnNetwork] = {}
+        self._uplinks: Mapping[str, Owner] | None = None
+        self._failed: frozenset[DeviceProtection] = frozenset()
+
+    def follow(self, intent: Intent, desired: DesiredState) -> None:
+        """Note which libvirt networks and which uplinks the topologies have on this host."""
+        with_libvirt = (stored for stored in intent.values() if libvirt_names(stored.topology))
+        self._networks = self._own_networks(self._host, *with_libvirt)
+        self._uplinks = self._same_uplinks(untagged_lan_uplinks(intent, desired))
+
+    def repair(self) -> dict[Owner, Remark]:
+        """Add the missing filters, and return a remark for each entity whose device is still not in order.
+
+        Raises ApplyError.
+        """
+        foreign = self._foreign_devices(self._networks, self._read_domains(), self._uplinks)
+        added, failed = self._netlink.repair_filters(foreign)
+        if added:
+            names = [protection.device for protection in added[:MAX_NAMED_DEVICES]]
+            more = f" and {len(added) - len(names)} more devices" if len(added) > len(names) else ""
+            LOG.info("added the filter that protects the host's IP stack to %s%s", ", ".join(names), more)
+        for protection in sorted(set(failed) - self._failed):
+            LOG.warning("%s: %s", protection.owner.text, protection.problem)
+        self._failed = frozenset(failed)
+        return {protection.owner: Remark("failed", protection.problem) for protection in failed}
+
+    def report(self) -> tuple[DeviceProtection, ...]:
+        """Read the state of every filter from the kernel. Raises ApplyError."""
+        foreign = foreign_devices(self._networks, self._read_domains(), self._uplinks)
+        return self._netlink.read_protections(foreign)
+
+    def _read_domains(self) -> ObservedDomains:
+        return NO_DOMAINS if self._domains is None else self._domains.read()

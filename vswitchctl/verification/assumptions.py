@@ -1,0 +1,112 @@
+"""List what a verification cannot prove about a topology, and therefore assumes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from vswitchctl.model.placement import is_switch, placement, tunnel_ends
+from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, Uplink, Vm
+from vswitchctl.model.verify import AssumptionView, ProtectionView
+
+MAX_NAMES: Final = 5
+"""The maximum number of names in the text of one assumption. The field `entities` contains all of them."""
+
+ALWAYS: Final = "Root on the hosts is trusted, and Open vSwitch forwards packets as its traces show."
+EXTERNAL_BRIDGE: Final = (
+    "Linux bridge '{}' belongs to another program and leads to the host. The endpoints of network '{}' can "
+    "reach the host's IP stack through it, and other networks if the host forwards packets."
+)
+
+
+def external_bridges(topology: Topology) -> Iterator[tuple[str, str]]:
+    """Yield the entity of each Linux bridge of another program, and the sentence that warns about it."""
+    for name, node in topology.nodes.items():
+        if type(node) is LinuxBridge and node.external:
+            yield f"nodes/{name}", EXTERNAL_BRIDGE.format(name, node.network)
+
+
+def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> Iterator[AssumptionView]:
+    """Yield the assumptions that follow from the file, and from the protections that the hosts report."""
+    yield AssumptionView(kind="trusted-hosts", text=ALWAYS)
+    for entity, text in external_bridges(topology):
+        yield AssumptionView(kind="external-bridge", entities=(entity,), text=text)
+    for kind, text, entities in (*_of_paths(topology), *_of_endpoints(topology)):
+        if entities:
+            yield AssumptionView(kind=kind, entities=tuple(entities), text=text.format(_names(entities)))
+    assumed = [view for view in protections if view.status == "assumed"]
+    for view in assumed:
+        if view.kind == "uplink":
+            place = f"On host '{view.host}', " if topology.hosts else "On this host, "
+            text = f"{place}{view.reason}. The host is trusted to filter that traffic, and not to forward it."
+            yield AssumptionView(kind="host-in-network", entities=(view.entity,), text=text)
+    nics = sorted({view.entity for view in assumed if view.kind == "nic"})
+    if nics:
+        text = f"These NICs send nothing between the start of their VM and their connection: {_names(nics)}."
+        yield AssumptionView(kind="late-protection", entities=tuple(nics), text=text)
+
+
+def _of_paths(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
+    nodes = topology.nodes.items()
+    yield (
+        "uplink",
+        "The equipment behind these uplinks keeps the networks apart: {}.",
+        [f"nodes/{name}" for name, node in nodes if type(node) is Uplink],
+    )
+    places = placement(topology)
+    yield (
+        "underlay",
+        "Tunnels are not authenticated, so only trusted systems can send packets to the underlay addresses "
+        "of these hosts: {}.",
+        [f"hosts/{name}" for name in topology.hosts] if any(tunnel_ends(topology)) else [],
+    )
+    yield (
+        "remote-switch",
+        "These bridges are on systems without a daemon, whose own IP stacks are not protected: {}.",
+        [f"nodes/{name}" for name, place in places.items() if is_switch(place) and name in topology.nodes],
+    )
+    yield (
+        "linux-bridge",
+        "The endpoints on these Linux bridges are trusted with each other, because neither ACLs nor port "
+        "security apply between them: {}.",
+        [f"nodes/{name}" for name, node in nodes if type(node) is LinuxBridge],
+    )
+    yield (
+        "dns",
+        "The endpoints of these networks may send DNS queries even if an ACL denies all outbound traffic: "
+        "{}.",
+        [f"networks/{name}" for name, network in topology.networks.items() if network.dhcp],
+    )
+
+
+def _of_endpoints(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
+    interfaces = topology.endpoints().items()
+    yield (
+        "port-security",
+        "These interfaces have no port security, and are trusted not to forge source addresses: {}.",
+        [f"interfaces/{end}" for end, interface in interfaces if not interface.port_security],
+    )
+    yield (
+        "bypass",
+        "These interfaces may bypass the switch, and are trusted without its rules: {}.",
+        [f"interfaces/{end}" for end, interface in interfaces if interface.bypass],
+    )
+    yield (
+        "forwarding-node",
+        "These nodes have several interfaces, and are trusted not to forward between them: {}.",
+        [
+            f"nodes/{name}"
+            for name, node in topology.nodes.items()
+            if isinstance(node, EndpointNode) and (len(node.interfaces) > 1 or isinstance(node, Tun))
+        ],
+    )
+    yield (
+        "undeclared-nics",
+        "These VMs have no NICs other than the NICs in this topology: {}.",
+        [f"nodes/{name}" for name, node in topology.nodes.items() if type(node) is Vm],
+    )
+
+
+def _names(entities: Sequence[str]) -> str:
+    names = ", ".join(entity.partition("/")[2] for entity in entities[:MAX_NAMES])
+    return names if len(entities) <= MAX_NAMES else f"{names} and {len(entities) - MAX_NAMES} more"
