@@ -13,7 +13,7 @@ from itertools import product
 from openflow_apps.bpdus import BRIDGE_GROUP, note_bpdu
 from openflow_apps.lan_gateway import lan_flows
 from openflow_apps.nat import lookup_flows
-from openflow_apps.network_service import from_service, kept_here
+from openflow_apps.network_service import from_service, into_service, kept_here
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import (
@@ -254,7 +254,7 @@ def _port(port: SwitchPort) -> Iterator[Entry]:
             continue
         if part.mesh == SERVICE:
             yield from_service(port, part.tag)
-            yield _OUTPUT_UNTAGGED(mark, network=part.tag, port=port.ofport)
+            yield into_service(port, part.tag)
             continue
         templates = _member(part.vid is not None, part.learn, part.flood, LAN_FROM if part.gateway else after)
         vid = 0 if part.vid is None else VID_PRESENT | part.vid

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE, SOURCE_RULE
 from vswitchctl.model.switch import ForwardNat, NatHop, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
@@ -49,6 +49,9 @@ from vswitchctl.pipeline.tables import (
 UNTRANSLATED, REPLIES, TO_OUTER, SINGLE, ANY, DEFAULT = 110, 110, 100, 100, 50, 0
 """Priorities: packets that nothing translates, replies by port forwards, packets to an outer address, those
 of one address or port, the rest."""
+
+INSIDE_SOURCE = 110
+"""Priority in nat_in of packets with an inside source address, above all translations."""
 
 NOT_ROUTED = 110
 """Priority in l2_lookup of packets to a router's next hop that no router sent."""
@@ -203,6 +206,10 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
+    # A hairpin packet has an outer source address here, because nat_out has already translated it.
+    for address, length in router.inside:
+        match = {ROUTER: router.router, **_IPV4, f.IPV4_SRC: _prefix(address, length)}
+        yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
     for one in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + one.number)
         yield _IN_FLOATING(rule, router=router.router, address=one.address, zone=router.zone, inner=one.inner)

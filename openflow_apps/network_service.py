@@ -2,6 +2,9 @@
 
 Such a frame has SERVICE as its `mesh`: it passes ACLs, and leaves by no link. So no other host hears a
 client's request, and the service's MAC, the same on every bridge, is behind one port of each.
+
+Because these frames pass ACLs, the service may send only from its own addresses. A packet that its namespace
+forwarded would have another source address, so the switch drops it.
 """
 
 from __future__ import annotations
@@ -12,22 +15,26 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import SERVICE, SwitchPort, SwitchService
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, load, set_field
+from vswitchctl.pipeline.actions import Action, load, output, set_field
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import MESH, NETWORK, OUT_PORT
-from vswitchctl.pipeline.tables import ARP_ND, CLASSIFY, OUTPUT, QOS_FROM
+from vswitchctl.pipeline.tables import ARP_ND, CLASSIFY, OUTPUT, QOS_FROM, SOURCE_ADDRESS
 
 ASKED, PASSED_ON, HELD = 123, 122, 121
-"""Priorities of table arp_nd: what the service answers; what its MAC gets that is for the gateway; the rest
-to its MAC."""
+"""Priorities of table arp_nd: requests to the service; ARP to its MAC, and packets to its MAC that are for
+the gateway; all other frames to its MAC, which are dropped."""
 
 CLASSIFIED, KEPT = 100, 110
 """Priorities of classify, as for any port, and of output: over those that let a frame out."""
 
+OWN_SOURCE, OTHER_SOURCE = 100, 95
+"""Priorities of source_address. Both are above the flows that all checked ports share."""
+
 DNS = 53
 """RFC 1035 section 4.2."""
 
+_ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _V4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
 _V6: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6}
 _UDP: Match = {f.IP_PROTO: f.PROTO_UDP}
@@ -46,7 +53,18 @@ _FROM_SERVICE = Template(
     CLASSIFIED,
     {f.IN_PORT: Var("port"), f.VLAN_VID: 0},
     [load(NETWORK, Var("network")), load(MESH, SERVICE)],
-    goto=ARP_ND,
+    goto=SOURCE_ADDRESS,
+)
+_FROM_PORT: Match = {f.IN_PORT: Var("port")}
+_FROM_OWN_ADDRESS = {
+    version: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **ip, field: Var("address")}, goto=ARP_ND)
+    for version, ip, field in ((4, _V4, f.IPV4_SRC), (6, _V6, f.IPV6_SRC))
+}
+# Duplicate address detection sends from ::, and Linux never forwards a packet from that address.
+_FROM_SERVICE_PORT = (
+    Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ARP}, goto=ARP_ND),
+    Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ICMPV6, f.IPV6_SRC: 0}, goto=ARP_ND),
+    Template(SOURCE_ADDRESS, OTHER_SOURCE, _FROM_PORT),
 )
 # Whatever address a client sends to: all servers, or the one that it has its lease from.
 _CLIENTS = {
@@ -68,7 +86,7 @@ _SOLICITED = _asked({**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ICMPV6_CODE: 0, f.
 _OWN = {
     4: [
         _asked({**_V4, f.IPV4_DST: Var("address")}),
-        _asked({f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("address")}),
+        _asked({**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("address")}),
     ],
     6: [_asked({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
 }
@@ -89,13 +107,37 @@ _ADVERTISED = _asked({**_ADVERTISEMENT, f.ETH_DST: Var("mac")})
 _ADVERTISED_TO_GATEWAY = _asked(
     {**_ADVERTISEMENT, f.ETH_DST: Var("gateway"), f.IPV6_DST: Var("address"), f.ND_TARGET: _LINK_LOCAL}
 )
-_HELD = Template(ARP_ND, HELD, {**_IN, f.ETH_DST: Var("mac")}, [load(MESH, SERVICE)], goto=QOS_FROM)
+_ARP_REPLY = Template(
+    ARP_ND, PASSED_ON, {**_IN, **_ARP, f.ETH_DST: Var("mac")}, [load(MESH, SERVICE)], goto=QOS_FROM
+)
+_HELD = Template(ARP_ND, HELD, {**_IN, f.ETH_DST: Var("mac")})
+_INTO_SERVICE = Template(
+    OUTPUT, CLASSIFIED, {**_IN, MESH: SERVICE, OUT_PORT: Var("port")}, [output(Var("port"))]
+)
 _KEPT = Template(OUTPUT, KEPT, {MESH: SERVICE, OUT_PORT: Var("port")})
 
 
 def from_service(port: SwitchPort, tag: int) -> Flow:
     """What the service sends: a flow of classify."""
     return _FROM_SERVICE(cookie(port.owner), port=port.ofport, network=tag)
+
+
+def into_service(port: SwitchPort, tag: int) -> Flow:
+    """Return the flow of output for the service's port.
+
+    The flow matches only frames that arp_nd has marked, so frames from a link or an uplink are dropped.
+    """
+    return _INTO_SERVICE(cookie(port.owner), port=port.ofport, network=tag)
+
+
+def service_sources(service: SwitchService) -> Iterator[Flow]:
+    """Yield the flows of source_address that let the service send only from its own addresses."""
+    mark = cookie(service.owner)
+    sources = {(served.version, served.address) for served in service.addresses} | {(6, service.link_local)}
+    for version, address in sorted(sources):
+        yield _FROM_OWN_ADDRESS[version](mark, port=service.ofport, address=address)
+    for template in _FROM_SERVICE_PORT:
+        yield template(mark, port=service.ofport)
 
 
 def to_service(service: SwitchService) -> Iterator[Flow]:
@@ -108,6 +150,7 @@ def to_service(service: SwitchService) -> Iterator[Flow]:
         for template in (_AT_GATEWAY if address.routed else _OWN)[address.version]:
             yield template(mark, **here, address=address.address)
     yield from _link_local(service, mark)
+    yield _ARP_REPLY(mark, **here)
     yield _HELD(mark, **here)
 
 

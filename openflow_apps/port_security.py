@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from openflow_apps.bpdus import BRIDGE_GROUP, note_bpdu
+from openflow_apps.network_service import service_sources
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
@@ -293,20 +294,22 @@ class PortSecurityApp:
 
     name: str = "port-security"
     tables: tuple[Table, ...] = (PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS)
-    reads: tuple[str, ...] = ("owner", "ports")
+    reads: tuple[str, ...] = ("owner", "ports", "services")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Flows that allow each checked port its own sources, and drop the rest."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One for each checked port, and one that they share."""
+        """One for each checked port, one that they share, and one for each DHCP and DNS service."""
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
             securities = (port.security for port in checked if port.security is not None)
             by_address = any(not source.any_address for one in securities for source in one.sources)
             yield Part("shared", (switch.owner, by_address), _shared)
         yield Parts(checked, _port_part)
+        for service in switch.services:
+            yield Part(("service", service.tag), (service,), service_sources)
 
 
 APP = PortSecurityApp()

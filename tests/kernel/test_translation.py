@@ -5,7 +5,16 @@ from __future__ import annotations
 import pytest
 
 from tests.support.daemon.stack import Stack, ping, pings
-from tests.support.scenarios.nat import BLUE1, FAR, RED1, RED2, asks, server, translated
+from tests.support.scenarios.nat import (
+    BLUE1,
+    FAR,
+    RED1,
+    RED2,
+    asks,
+    check_inside_sources_are_dropped,
+    server,
+    translated,
+)
 
 pytestmark = pytest.mark.zones
 __all__ = ["translated"]
@@ -25,3 +34,7 @@ def test_the_kernel_translates_in_both_directions(translated: Stack) -> None:
     assert "From 198.51.100.1 icmp_seq=1 Time to live exceeded" in ping(RED2, FAR, "-t", "2")
     assert "Frag needed and DF set (mtu = 1200)" in ping(RED2, FAR, "-M", "do", "-s", "1300")
     assert "From 203.0.113.1 " in ping("far", "198.51.100.11", "-t", "1")
+
+
+def test_the_kernel_drops_packets_from_outside_with_an_inside_source(translated: Stack) -> None:
+    check_inside_sources_are_dropped()

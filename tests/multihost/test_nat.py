@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
+from tests.support.daemon.stack import run, until
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.traffic import line_stream as lines
@@ -93,6 +93,35 @@ def started(stack: ExitStack, said: str, *argvs: list[str]) -> list[Process]:
 def end(running: dict[str, Process]) -> dict[str, str]:
     """Whether each connection went on until now."""
     return {name: process.communicate("\n", timeout=60)[0].strip() for name, process in running.items()}
+
+
+FORGED_SYNS = 30
+CONNECT = f"""
+import socket, sys
+target = sys.argv[1], int(sys.argv[2])
+for _ in range({FORGED_SYNS}):
+    with socket.socket() as forged:
+        forged.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+        forged.bind(("10.1.0.11", 0))
+        forged.setblocking(False)
+        forged.connect_ex(target)
+with socket.socket() as honest:
+    honest.settimeout(30)
+    honest.connect_ex(target)
+"""
+"""This program sends SYNs from the address of red-1, and then waits for the reply to an honest SYN."""
+
+
+def test_no_host_lets_in_packets_with_an_inside_source(lab: NatLab) -> None:
+    def received_segments(node: str) -> int:
+        counters = run(*lab.inside(node, "grep", "^Tcp:", "/proc/net/snmp"))
+        names, values = (line.split() for line in counters.splitlines())
+        return int(values[names.index("InSegs")])
+
+    for node, port in (("red-2", "80"), ("red-3", "8080")):
+        before = received_segments(node)
+        run(*lab.outside(sys.executable, "-c", CONNECT, SEEN[node], port))
+        assert 0 < received_segments(node) - before < FORGED_SYNS / 2, node
 
 
 def test_connections_go_on_when_the_host_that_translates_them_fails_and_is_back(lab: NatLab) -> None:

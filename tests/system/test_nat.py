@@ -23,6 +23,7 @@ from tests.support.scenarios.nat import (
     RED1,
     RED2,
     asks,
+    check_inside_sources_are_dropped,
     server,
     translated,
 )
@@ -82,6 +83,13 @@ def test_errors_about_translated_packets_reach_their_sender(translated: Stack) -
     assert "From 203.0.113.1 " in ping("far", "198.51.100.11", "-t", "1")
     assert "From 198.51.100.2 icmp_seq=1 Time to live exceeded" in ping("far", "198.51.100.11", "-t", "2")
     assert pings("far", "198.51.100.11", "-t", "3")
+
+
+@pytest.mark.default
+def test_packets_from_outside_with_an_inside_source_are_dropped(translated: Stack) -> None:
+    check_inside_sources_are_dropped()
+    forged = ("wan-out", "198.51.100.11", "--tcp", "80", "--packet", "ip_src=10.1.0.12")
+    assert "its source address is behind router red" in translated.json("trace", *forged, code=2)["sentence"]
 
 
 def test_a_trace_shows_the_translation_and_its_line(translated: Stack) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
-from ipaddress import ip_address
+from ipaddress import IPv4Network, collapse_addresses, ip_address, ip_network
+from operator import attrgetter
 from typing import NamedTuple
 
 from vswitchctl.compiler.acls import PROTOCOLS
@@ -14,7 +16,7 @@ from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.compiler.routing import declared_macs, router_numbers
 from vswitchctl.model.nat import Range, pool_range
 from vswitchctl.model.state import Owner
-from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, SwitchNat
+from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, SwitchNat
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.topology.graph import Forwarding, Wires
 from vswitchctl.topology.nat import (
@@ -153,7 +155,38 @@ def _router(
         tuple(_forwards(topology, router)),
         tuple(sorted(prefixes)),
         tuple(sorted(single - gateways)),
+        inside=_inside_prefixes(topology, router, prefixes),
     )
+
+
+def _inside_prefixes(
+    topology: Topology, router: Router, outer_prefixes: Iterable[Prefix]
+) -> tuple[Prefix, ...]:
+    """Return the IPv4 prefixes that are behind a router, as opposed to its outer network.
+
+    These are the subnets of its networks, and the destinations of its routes with a next hop inside. The
+    longest prefix decides, as in routing. A default route says nothing about where an address belongs.
+    """
+    outer_network = topology.networks[router.outside or ""]
+    routes = [(route.to, is_routed(outer_network, route.via)) for route in router.routes]
+    subnets = [(text, False) for name in router.networks for text in topology.networks[name].subnets]
+    # If two entries have the same prefix, the later entry decides.
+    is_outside = {
+        prefix: outside
+        for text, outside in (*routes, *subnets, *((text, True) for text in outer_network.subnets))
+        if isinstance(prefix := ip_network(text), IPv4Network) and prefix.prefixlen
+    }
+    is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
+    inside: list[IPv4Network] = []
+    for prefix in sorted(is_outside, key=lambda prefix: (prefix.network_address, prefix.prefixlen)):
+        # The list is sorted and free of overlaps, so only one of its entries can contain the prefix.
+        position = bisect_right(inside, prefix.network_address, key=attrgetter("network_address"))
+        covered = position > 0 and prefix.subnet_of(inside[position - 1])
+        if covered and is_outside[prefix]:
+            inside[position - 1 : position] = sorted(inside[position - 1].address_exclude(prefix))
+        elif not covered and not is_outside[prefix]:
+            inside.insert(position, prefix)
+    return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in collapse_addresses(inside))
 
 
 def _apart(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:

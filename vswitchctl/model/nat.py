@@ -107,6 +107,9 @@ FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
 EXHAUSTED_RULE = SOURCE_RULE + 1
 """That of the flow which drops new connections without a free port."""
 
+INSIDE_SOURCE_RULE = SOURCE_RULE + 2
+"""The rule number of the flows that drop packets from outside with an inside source address."""
+
 
 def rule_path(rule: int) -> str:
     """The path of a router's rule below its entity: '3' of a route, 'floating/1', 'forwards/2'."""

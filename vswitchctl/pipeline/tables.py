@@ -29,7 +29,8 @@ CLASSIFY = Table(
     "classify",
     matches=frozenset({"in_port", "vlan_vid", "tun_id", "dl_dst", "dl_type"}),
     sets=frozenset({"network", "learn", "no_flood", "vlan_vid", "mesh", "output", "learn:bpdus"}),
-    next=frozenset({"underlay", "bond", "lan_from", "port_security", "arp_nd", "qos_from", "ct_from"}),
+    next=frozenset({"underlay", "bond", "lan_from", "port_security", "arp_nd", "qos_from", "ct_from"})
+    | {"source_address"},
     purpose="port and VLAN tag, or number in the tunnel, decide the network; the tag comes off",
 )
 _ICMPV6 = frozenset({"dl_type", "nw_proto", "icmpv6_type", "icmpv6_code"})
@@ -276,7 +277,7 @@ FLOATING_KNOWN = Table(
 NAT_IN = Table(
     68,
     "nat_in",
-    matches=frozenset({"router", "dl_type", "nw_dst", "nw_proto"})
+    matches=frozenset({"router", "dl_type", "nw_src", "nw_dst", "nw_proto"})
     | {f"{protocol}_{side}" for protocol in ("tcp", "udp", "sctp") for side in ("src", "dst")},
     sets=frozenset({"zone", "ct_clear", "ct"}),
     next=frozenset({"nat_in_done"}),

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE, SOURCE_RULE
 from vswitchctl.model.state import Owner
 from vswitchctl.pipeline.cookies import cookie, rule_number, without_rule
 from vswitchctl.pipeline.tables import NAT_IN, NAT_OUT, NAT_OUT_DONE
@@ -44,7 +44,7 @@ def by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounted]:
     for bridge_counts in counts.values():
         for mark, (packets, octets) in bridge_counts.rules.items():
             kind = next((kind for first, kind in _KINDS if rule_number(mark) >= first), None)
-            if kind is not None:
+            if kind is not None and rule_number(mark) != INSIDE_SOURCE_RULE:
                 total = sums[without_rule(mark), kind]
                 sums[without_rule(mark), kind] = total[0] + packets, total[1] + octets
     for name, stored in sorted(intent.items()):

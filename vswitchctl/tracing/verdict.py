@@ -7,7 +7,7 @@ from collections.abc import Mapping, Set
 from typing import NamedTuple
 
 from vswitchctl.flows.names import HostNames
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE
+from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, INSIDE_SOURCE_RULE
 from vswitchctl.model.state import Owner
 from vswitchctl.model.trace import Hop, Verdict
 from vswitchctl.pipeline import cookies
@@ -25,6 +25,7 @@ from vswitchctl.pipeline.tables import (
     FLOOD,
     L2_LOOKUP,
     MTU,
+    NAT_IN,
     NAT_IN_DONE,
     NAT_OUT_DONE,
     OUTPUT,
@@ -181,14 +182,8 @@ class Judge:
             router = self.rule_words(Owner(source.topology.name, f"routers/{name}"), 0)
             to = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
             reason = f": {router} lets nothing pass to {to}"
-        elif step.table == NAT_IN_DONE.id and cause:
-            reason = (
-                f": {self.rule_words(cause[0], 0)} has no connection that it is of, and forwards no such port"
-            )
-        elif step.table == NAT_OUT_DONE.id and cause and cause[1] == EXHAUSTED_RULE:
-            reason = f": {self.rule_words(cause[0], 0)} has no free port for it, or no connection left"
-        elif step.table == NAT_OUT_DONE.id and cause:
-            reason = f": {self.rule_words(cause[0], 0)} has no outer address for it"
+        elif step.table in (NAT_IN.id, NAT_IN_DONE.id, NAT_OUT_DONE.id) and cause:
+            reason = f": {self._untranslated(step, *cause)}"
         elif step.table == FLOATING_KNOWN.id:
             reason = f": {self._unheard(walk, last, packet)}"
         elif step.table == OUTPUT.id and "dl_dst=" in step.match:
@@ -196,6 +191,17 @@ class Judge:
         else:
             reason = f" by {self.rule_words(*cause)}" if cause else ": no flow there matches it"
         return Decision("dropped", f"dropped {place}{reason}", last)
+
+    def _untranslated(self, step: TraceStep, owner: Owner, rule: int) -> str:
+        """Return the reason why a table of NAT dropped the packet."""
+        router = self.rule_words(owner, 0)
+        if rule == INSIDE_SOURCE_RULE:
+            return f"the packet comes from outside, but its source address is behind {router}"
+        if step.table != NAT_OUT_DONE.id:
+            return f"{router} has no connection that it is of, and forwards no such port"
+        if rule == EXHAUSTED_RULE:
+            return f"{router} has no free port for it, or no connection left"
+        return f"{router} has no outer address for it"
 
     def _unheard(self, walk: Walk, last: int, packet: Packet) -> str:
         """For an unresolved floating address, or a route with such a next hop."""

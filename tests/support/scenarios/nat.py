@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import socket
+import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,6 +14,8 @@ import pytest
 from tests.support.daemon.stack import Stack, run, until_pinged
 from tests.support.paths import TOPOLOGIES
 from tests.support.scenarios.outsiders import inside, outsider
+from tests.support.traffic.frames import packet_socket, socket_in
+from tests.support.traffic.packets import checksum
 
 FILE = TOPOLOGIES / "nat.yaml"
 RED1, RED2, BLUE1, BLUE2 = "nat-red1", "nat-red2", "nat-blue1", "nat-blue2"
@@ -101,6 +105,35 @@ def outside() -> Iterator[None]:
             yield
         finally:
             run("ip", "netns", "del", "far")
+
+
+def sources_let_in(sender: str, receiver: str, outer_address: str, port: int, *sources: str) -> set[str]:
+    """Send a TCP SYN from each source address to an outer address, and return the sources that arrive.
+
+    The last source must be allowed. Its arrival shows that no earlier packet is still in transit.
+    """
+    syn = struct.pack("!HHIIBBHHH", 40000, port, 1, 0, 0x50, 2, 1000, 0, 0)
+    arrived: set[str] = set()
+    with (
+        packet_socket(receiver, "eth0") as receiving,
+        socket_in(sender, socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as sending,
+    ):
+        for source in sources:
+            addresses = socket.inet_aton(source) + socket.inet_aton(outer_address)
+            tcp_sum = checksum(addresses + struct.pack("!HH", 6, len(syn)) + syn)
+            header = struct.pack("!BBHIBBH", 0x45, 0, 0, 0, 64, 6, 0) + addresses
+            sending.sendto(header + syn[:16] + tcp_sum.to_bytes(2) + syn[18:], (outer_address, 0))
+        while sources[-1] not in arrived:
+            frame = receiving.recv(2000)
+            if frame[12:14] == b"\x08\0" and frame[34:36] == syn[:2]:
+                arrived.add(socket.inet_ntoa(frame[26:30]))
+    return arrived
+
+
+def check_inside_sources_are_dropped() -> None:
+    """Check a floating IP and a port forward of the example against forged inside sources."""
+    for receiver, address, port in ((RED1, "198.51.100.11", 80), (BLUE1, "198.51.100.20", 8080)):
+        assert sources_let_in("isp", receiver, address, port, "10.1.0.12", "10.1.0.1", FAR) == {FAR}
 
 
 @pytest.fixture

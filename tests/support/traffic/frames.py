@@ -113,6 +113,19 @@ def packet_socket(namespace: str | None, device: str) -> socket.socket:
         return thread.submit(opened).result()
 
 
+def socket_in(namespace: str, family: int, kind: int, protocol: int = 0) -> socket.socket:
+    """Open a socket in a namespace."""
+
+    def open_socket() -> socket.socket:
+        netns.setns(namespace, flags=0)
+        return socket.socket(family, kind, protocol)
+
+    with ThreadPoolExecutor(1) as thread:
+        opened = thread.submit(open_socket).result()
+    opened.settimeout(scaled(30))
+    return opened
+
+
 def delivered(sender: Host, tried: Mapping[str, bytes], receiver: Host, *fences: bytes) -> set[str]:
     """Which of these frames the receiver hears.
 
