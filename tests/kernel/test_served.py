@@ -8,6 +8,14 @@ import pytest
 
 from tests.support.daemon.stack import Stack, run, until, until_addressed
 from tests.support.scenarios.dhcp import answer, leased
+from tests.support.scenarios.service_isolation import (
+    VICTIM,
+    apply_network,
+    decline_frame,
+    forwarded_to_victim,
+    send_to_service,
+)
+from tests.support.traffic.dhcp_clients import Dhcp6Client, lease_ipv4
 
 pytestmark = pytest.mark.default
 
@@ -38,3 +46,15 @@ def test_a_client_has_its_lease_and_names(daemon: Stack, tmp_path: Path) -> None
         assert "system@" in run("ovs-dpctl", "show")
     finally:
         daemon.cli("destroy", "served", "--yes")
+
+
+def test_the_service_forwards_nothing_and_guards_its_leases(stack: Stack, tmp_path: Path) -> None:
+    service = apply_network(stack, tmp_path, acls=False)
+    run("ip", "netns", "exec", service.namespace, "sysctl", "-qw", "net.ipv4.ip_forward=1")
+    assert forwarded_to_victim(service) == set()
+    send_to_service(service, decline_frame(VICTIM))
+    assert lease_ipv4(VICTIM.namespace) == VICTIM.ip
+    client = Dhcp6Client(VICTIM.namespace)
+    assert client.lease() == VICTIM.ip6
+    client.release(VICTIM.ip6)
+    assert Dhcp6Client(VICTIM.namespace).lease() == VICTIM.ip6

@@ -1,4 +1,4 @@
-"""DHCP, DHCPv6 and DNS clients that send real packets from a namespace and never release a lease."""
+"""DHCP, DHCPv6 and DNS clients that send real packets from a namespace and release leases only on demand."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import struct
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from ipaddress import IPv6Address
+from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.drivers.netns import enter
 from vswitchctl.time_scale import scaled
@@ -18,7 +18,7 @@ REPLY_TIMEOUT = scaled(10.0)
 RETRY_INTERVAL = 0.5
 
 # These numbers are from RFC 8415, sections 7 and 21.
-SOLICIT, REQUEST, RENEW = 1, 3, 5
+SOLICIT, REQUEST, RENEW, RELEASE, DECLINE = 1, 3, 5, 8, 9
 CLIENT_ID, SERVER_ID, IA_NA, IA_ADDRESS = 1, 2, 3, 5
 ALL_SERVERS, CLIENT_PORT, SERVER_PORT = "ff02::1:2", 546, 547
 
@@ -38,6 +38,17 @@ def lease_ipv4(namespace: str) -> str | None:
         r"lease of (\S+) obtained", _output(namespace, "busybox", "udhcpc", "-i", "eth0", *options)
     )
     return match[1] if match else None
+
+
+def dhcp4_message(
+    mac: str, options: bytes, ciaddr: str = "0.0.0.0", giaddr: str = "0.0.0.0", file: bytes = b""
+) -> bytes:
+    """Return a DHCPv4 request that no real client would send. RFC 2131 section 2 defines the format."""
+    addresses = IPv4Address(ciaddr).packed + bytes(8) + IPv4Address(giaddr).packed
+    fields = struct.pack(
+        "!BBBx8x16s16s64x128s", 1, 1, 6, addresses, bytes.fromhex(mac.replace(":", "")), file
+    )
+    return fields + bytes([99, 130, 83, 99]) + options + b"\xff"
 
 
 def resolve(namespace: str, name: str, server: str) -> str:
@@ -65,12 +76,21 @@ class Dhcp6Client:
         """Return the address if the server extends its lease, and None if the server refuses."""
         return self._exchange(RENEW, address)
 
-    def _exchange(self, message_type: int, address: str | None) -> str | None:
+    def release(self, address: str) -> None:
+        """Release the address, and wait for the server's reply."""
+        self._exchange(RELEASE, address)
+
+    def message(self, message_type: int, address: str | None) -> bytes:
+        """Return a message of this client, which a test may also send from another namespace."""
         wanted = _option(IA_ADDRESS, IPv6Address(address).packed + bytes(8)) if address else b""
         message = bytes([message_type]) + os.urandom(3) + _option(CLIENT_ID, self._duid)
         message += _option(IA_NA, struct.pack("!III", 1, 0, 0) + wanted)
         if message_type != SOLICIT:
             message += _option(SERVER_ID, self._server_id)
+        return message
+
+    def _exchange(self, message_type: int, address: str | None) -> str | None:
+        message = self.message(message_type, address)
         with ThreadPoolExecutor(1) as thread:
             options = _parse_options(thread.submit(self._send, message).result()[4:])
         self._server_id = options[SERVER_ID]

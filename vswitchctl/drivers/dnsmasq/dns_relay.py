@@ -1,13 +1,26 @@
-"""Passes DNS queries of one dnsmasq on to resolvers, from a socket in its namespace to one of the host."""
+"""Passes the DNS queries of one dnsmasq on to resolvers, from a socket in its namespace to one of the host.
+
+A resolver sees the host's address as the source, and may allow updates or zone transfers from that address.
+The relay therefore passes only ordinary queries (`dns_queries.py`).
+"""
 
 from __future__ import annotations
 
 import asyncio
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final, Self
 
+from vswitchctl.drivers.dnsmasq.dns_queries import (
+    REFUSED,
+    SERVFAIL,
+    QueryLimit,
+    error_reply,
+    is_request,
+    refusal_code,
+)
 from vswitchctl.drivers.dnsmasq.instance import RESOLVERS
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 
@@ -21,16 +34,17 @@ ANSWER_SECONDS: Final = 2.0
 QUERIES_MOST: Final = 256
 """Maximum number of queries of one network under way: beyond that they are dropped, and asked again."""
 
-HEADER: Final = 12
-"""Octets of a DNS message without any question."""
-
-LARGEST: Final = 65535
+TCP_TIMEOUT: Final = 10.0
+"""The relay waits this many seconds for a complete message on a TCP connection."""
 
 
 class Relay(asyncio.DatagramProtocol):
     """The relay of one namespace, from `open` to `close`."""
 
-    def __init__(self, directory: Path, sockets: tuple[socket.socket, socket.socket]) -> None:
+    def __init__(
+        self, directory: Path, sockets: tuple[socket.socket, socket.socket], limit: QueryLimit
+    ) -> None:
+        self._limit = limit
         self._resolvers = directory / RESOLVERS
         self._namespace = NETNS_DIR / directory.name
         self._identity = _identity(self._namespace)
@@ -40,14 +54,14 @@ class Relay(asyncio.DatagramProtocol):
         self._server: asyncio.Server | None = None
 
     @classmethod
-    async def open(cls, directory: Path) -> Self:
+    async def open(cls, directory: Path, limit: QueryLimit) -> Self:
         """Listen inside the namespace with the directory's name. Raises UserError, OSError."""
         with ThreadPoolExecutor(1) as thread:
             sockets = thread.submit(_listen, directory.name).result()
-        relay = cls(directory, sockets)
+        relay = cls(directory, sockets, limit)
         loop = asyncio.get_running_loop()
         relay._transport, _ = await loop.create_datagram_endpoint(lambda: relay, sock=sockets[0])
-        relay._server = await asyncio.start_server(relay._splice, sock=sockets[1])
+        relay._server = await asyncio.start_server(relay._serve_connection, sock=sockets[1])
         return relay
 
     @property
@@ -65,10 +79,21 @@ class Relay(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
         """Pass a query on, by a socket of its own: its port is a random one (RFC 5452)."""
-        if len(data) > HEADER and len(self._queries) < QUERIES_MOST:
+        if not is_request(data) or self._transport is None:
+            return
+        if refusal := self._refusal(data):
+            self._transport.sendto(refusal, addr)
+        elif len(self._queries) < QUERIES_MOST:
             query = asyncio.ensure_future(self._ask(data, addr))
             self._queries.add(query)
             query.add_done_callback(self._queries.discard)
+
+    def _refusal(self, request: bytes) -> bytes | None:
+        """Return the reply that refuses a request, or None if the request may be passed on."""
+        code = refusal_code(request)
+        if code is None and self._limit.allows_query():
+            return None
+        return error_reply(request, code or REFUSED)
 
     def _addresses(self) -> list[str]:
         return [
@@ -86,27 +111,38 @@ class Relay(asyncio.DatagramProtocol):
         if self._transport is not None:
             self._transport.sendto(server_failure(query), client)
 
-    async def _splice(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """A query by TCP, as for an answer that fits no datagram."""
+    async def _serve_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Check and answer each query of a TCP connection. dnsmasq limits the number of its connections."""
+        with closing(writer):
+            try:
+                while is_request(request := await _read_message(reader)):
+                    _write_message(writer, self._refusal(request) or await self._ask_by_tcp(request))
+                    await asyncio.wait_for(writer.drain(), TCP_TIMEOUT)
+            except (OSError, EOFError):  # dnsmasq has closed the connection, or the connection is idle.
+                return
+
+    async def _ask_by_tcp(self, query: bytes) -> bytes:
         for address in self._addresses():
             try:
-                there = await asyncio.wait_for(asyncio.open_connection(address, DNS_PORT), ANSWER_SECONDS)
-            except (OSError, TimeoutError):
+                reader, writer = await asyncio.wait_for(
+                    asyncio.open_connection(address, DNS_PORT), ANSWER_SECONDS
+                )
+                with closing(writer):
+                    _write_message(writer, query)
+                    return await _read_message(reader)
+            except (OSError, EOFError):
                 continue
-            await asyncio.gather(_copy(reader, there[1]), _copy(there[0], writer))
-            return
-        writer.close()
+        return server_failure(query)
 
 
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    try:
-        while data := await asyncio.wait_for(reader.read(LARGEST), ANSWER_SECONDS * 5):
-            writer.write(data)
-            await writer.drain()
-    except (OSError, TimeoutError):
-        return
-    finally:
-        writer.close()
+async def _read_message(reader: asyncio.StreamReader) -> bytes:
+    """Read a message that follows its length (RFC 1035 section 4.2.2). Raises OSError and EOFError."""
+    async with asyncio.timeout(TCP_TIMEOUT):
+        return await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
+
+
+def _write_message(writer: asyncio.StreamWriter, message: bytes) -> None:
+    writer.write(len(message).to_bytes(2) + message)
 
 
 async def _answer(query: bytes, address: str) -> bytes | None:
@@ -138,7 +174,7 @@ async def _answer(query: bytes, address: str) -> bytes | None:
 
 def server_failure(query: bytes) -> bytes:
     """The answer SERVFAIL to a query: RFC 1035 section 4.1.1. So clients need not wait for none."""
-    return query[:2] + bytes([query[2] | 0x80, 0x82]) + query[4:]
+    return error_reply(query, SERVFAIL)
 
 
 def host_resolvers(file: Path = Path("/etc/resolv.conf")) -> list[str]:

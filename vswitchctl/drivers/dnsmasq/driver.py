@@ -27,6 +27,7 @@ from vswitchctl.drivers.dnsmasq.instance import (
     instances,
     process_name,
 )
+from vswitchctl.drivers.dnsmasq.protection import protect
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state import Owner, ServiceSpec
@@ -45,6 +46,7 @@ class ServiceDriver:
         self._running: Mapping[str, ServiceSpec] = {}
         self._keeper: subprocess.Popen[bytes] | None = None
         self._there = {instance.namespace for instance in instances(directory)}
+        self._protected: set[str] = set()
 
     def retire(self, services: Mapping[str, ServiceSpec]) -> None:
         """End the instances that are not among these, before their namespaces go."""
@@ -55,6 +57,7 @@ class ServiceDriver:
             for namespace in gone:
                 Instance(self._directory / namespace).remove()
         self._there -= gone
+        self._protected -= gone
         if not self._there:
             end_keeper(self._directory)
             RestartLog(self._directory).file.unlink(missing_ok=True)
@@ -71,7 +74,7 @@ class ServiceDriver:
             for namespace, spec in services.items():
                 self._there.add(namespace)
                 try:
-                    _bring(Instance(self._directory / namespace), spec)
+                    self._bring_protected(namespace, spec)
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
@@ -79,6 +82,19 @@ class ServiceDriver:
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
+
+    def _bring_protected(self, namespace: str, spec: ServiceSpec) -> None:
+        """Protect a namespace that is new to this daemon, and update its dnsmasq.
+
+        The keeper repairs the protection from then on. If the kernel cannot provide the protection, dnsmasq
+        still serves the network, and the error is raised afterwards.
+        """
+        try:
+            if namespace not in self._protected:
+                protect(namespace)
+                self._protected.add(namespace)
+        finally:
+            _bring(Instance(self._directory / namespace), spec)
 
     def _log_recoveries(self, served_networks: set[Owner]) -> None:
         """Record a successful start of dnsmasq if the keeper's last attempt to start it failed.

@@ -176,7 +176,7 @@ class Instance:
         enter(self.namespace)
         if _ROUTES_IPV6.exists():
             # Else its neighbour advertisements say that it is no router, and hosts drop their default route:
-            # RFC 4861 section 7.2.5.
+            # RFC 4861 section 7.2.5. The rules of `no_forwarding.py` keep it from forwarding any packet.
             _ROUTES_IPV6.write_text("1")
         command = [
             program,

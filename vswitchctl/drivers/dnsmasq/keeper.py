@@ -2,20 +2,28 @@
 
 It runs whether or not the daemon does. An instance has no way out of its namespace but this: a socket there,
 opened by this process, which sends queries on from the host's own namespace. So nothing but DNS messages
-passes between a tenant's network and the host.
+passes between a tenant's network and the host. The process also keeps each namespace protected
+(`protection.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
+import resource
 import signal
 import sys
+from functools import partial
+from logging.handlers import SysLogHandler
 from pathlib import Path
 from typing import Final
+from weakref import WeakValueDictionary
 
+from vswitchctl.drivers.dnsmasq.dns_queries import QueryLimit
 from vswitchctl.drivers.dnsmasq.dns_relay import Relay
 from vswitchctl.drivers.dnsmasq.instance import LOG_COMMAND, Instance, held, instances, process_name
+from vswitchctl.drivers.dnsmasq.protection import Guard
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.time_scale import scaled
@@ -37,6 +45,9 @@ class Keeper:
         self._watched: dict[str, tuple[int, int]] = {}
         self._attempts: dict[str, tuple[int, float]] = {}
         self._relays: dict[str, Relay] = {}
+        self._guards: dict[str, Guard] = {}
+        # The relays of one network share a limit, which exists as long as any of them does.
+        self._limits = WeakValueDictionary[str, QueryLimit]()
 
     async def run(self) -> None:
         """Go on until SIGTERM."""
@@ -48,13 +59,13 @@ class Keeper:
             there = {instance.namespace: instance for instance in instances(self._directory)}
             for name in self._watched.keys() - there.keys():
                 self._forget(name)
-            for name in self._relays.keys() - there.keys():
-                self._relays.pop(name).close()
+            for name in (self._relays.keys() | self._guards.keys()) - there.keys():
+                await self._leave(name)
             for instance in there.values():
                 self._keep(instance, loop)
                 relay = self._relays.get(instance.namespace)
                 if relay is None or relay.outdated:
-                    await self._relay(instance)
+                    await self._enter(instance)
             await self._changed.wait()
 
     def _keep(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> None:
@@ -111,15 +122,41 @@ class Keeper:
             asyncio.get_running_loop().remove_reader(handle)
             os.close(handle)
 
-    async def _relay(self, instance: Instance) -> None:
-        former = self._relays.pop(instance.namespace, None)
-        if former is not None:
-            former.close()
+    async def _enter(self, instance: Instance) -> None:
+        """Open the guard and the DNS relay in the namespace of an instance."""
+        await self._leave(instance.namespace)
+        owner = instance.owner
+        if not owner:  # The daemon is still writing the files, and sends SIGHUP when it has finished.
+            return
+        report = partial(self._log.add, f"guard of the DHCP and DNS service of {owner}", LOG_COMMAND)
         try:
-            self._relays[instance.namespace] = await Relay.open(instance.directory)
+            self._guards[instance.namespace] = Guard(instance, report)
         except (VswitchctlError, OSError) as error:
-            self._log.add(f"DNS relay of {instance.owner}", LOG_COMMAND, str(error))
+            report(str(error))
+        try:
+            limit = self._limits.setdefault(owner, QueryLimit(owner))
+            self._relays[instance.namespace] = await Relay.open(instance.directory, limit)
+        except (VswitchctlError, OSError) as error:
+            self._log.add(f"DNS relay of {owner}", LOG_COMMAND, str(error))
+
+    async def _leave(self, namespace: str) -> None:
+        """Close everything that is open in a namespace."""
+        if relay := self._relays.pop(namespace, None):
+            relay.close()
+        if guard := self._guards.pop(namespace, None):
+            await guard.close()
+
+
+def _prepare_process() -> None:
+    """Send warnings to the system log, and raise the limit on open files."""
+    logging.basicConfig(
+        format="vswitchctl-dhcp: %(message)s", handlers=[SysLogHandler("/dev/log", SysLogHandler.LOG_DAEMON)]
+    )
+    # Each pending query has a socket. A few busy networks must not use up the sockets of all networks.
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 if __name__ == "__main__":
+    _prepare_process()
     asyncio.run(Keeper(Path(sys.argv[1])).run())

@@ -1,0 +1,53 @@
+"""Assembles classic BPF programs that use labels as jump targets.
+
+The instructions are described in Documentation/networking/filter.rst of Linux. Loading a classic program
+does not need CAP_BPF, which the systemd unit does not grant.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+# These opcodes are from linux/bpf_common.h and linux/filter.h. A is the accumulator, X is the index register.
+LOAD_WORD, LOAD_HALF, LOAD_BYTE = 0x20, 0x28, 0x30
+LOAD_BYTE_AFTER_X, SET_X, COPY_A_TO_X = 0x50, 0x01, 0x07
+ADD, ADD_X = 0x04, 0x0C
+IF_EQUAL, IF_EQUAL_X, IF_ANY_BIT = 0x15, 0x1D, 0x45
+RETURN = 0x06
+
+PACKET_TYPE: Final = 0xFFFFF004
+"""Loading from this offset returns the packet's type, such as PACKET_LOOPBACK (SKF_AD_PKTTYPE)."""
+
+_SOCK_FILTER: Final = struct.Struct("HBBI")
+INSTRUCTION_BYTES: Final = _SOCK_FILTER.size
+
+
+class Instruction(NamedTuple):
+    """One instruction. A jump continues at the label `then` or `otherwise`, by default at the next line."""
+
+    opcode: int
+    operand: int = 0
+    then: str = ""
+    otherwise: str = ""
+
+
+Line = Instruction | str
+"""A line of a program is an instruction, or the label of the next instruction."""
+
+
+def assemble(lines: Iterable[Line]) -> bytes:
+    """Return the program as an array of struct sock_filter."""
+    instructions: list[Instruction] = []
+    labels: dict[str, int] = {}
+    for line in lines:
+        if isinstance(line, str):
+            labels[line] = len(instructions)
+        else:
+            instructions.append(line)
+    program = b""
+    for following, (opcode, operand, *targets) in enumerate(instructions, 1):
+        then, otherwise = (labels[label] - following if label else 0 for label in targets)
+        program += _SOCK_FILTER.pack(opcode, then, otherwise, operand)
+    return program

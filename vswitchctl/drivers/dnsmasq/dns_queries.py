@@ -1,0 +1,107 @@
+"""Decides which DNS messages the relay passes on, and how many. RFC 1035 section 4.1 defines the format."""
+
+from __future__ import annotations
+
+import logging
+import struct
+import time
+from collections.abc import Callable
+from typing import Final
+
+LOG = logging.getLogger(__name__)
+
+MAX_QUERY_BYTES: Final = 1232
+"""A query with the longest name and EDNS padding (RFC 8467) needs less than half of this size."""
+
+MAX_QUERY_RATE: Final = 200
+"""The relay passes on this many queries per second for each network. Cached replies do not count."""
+
+MAX_QUERY_BURST: Final = 1000
+"""A network that has been quiet may send this many queries at once."""
+
+WARNING_INTERVAL: Final = 60.0
+"""The log has at most one warning about a network's rate limit in this many seconds."""
+
+FORMERR, SERVFAIL, NOTIMP, REFUSED = 1, 2, 4, 5
+
+_HEADER: Final = struct.Struct("!6H")
+_RESPONSE, _OPCODE, _RECURSION_DESIRED, _RECURSION_AVAILABLE = 0x8000, 0x7800, 0x0100, 0x0080
+_MAX_LABEL_BYTES, _MAX_NAME_BYTES = 63, 255
+_CLASS_IN, _TYPE_OPT = 1, 41
+
+_META_TYPES: Final = frozenset({0, _TYPE_OPT, *range(128, 255)})
+"""These types include TKEY, TSIG, IXFR and AXFR (RFC 6895 section 3.1). Type 255, ANY, is a normal lookup."""
+
+_OPT_RECORD: Final = struct.Struct("!BH6xH")
+"""An EDNS record begins with an empty name, its type, six other bytes, and its length (RFC 6891)."""
+
+
+def is_request(message: bytes) -> bool:
+    """Check whether a message has a complete header and is not a response. Only a request gets a reply."""
+    return len(message) >= _HEADER.size and not _HEADER.unpack_from(message)[1] & _RESPONSE
+
+
+def refusal_code(request: bytes) -> int | None:
+    """Return the response code that refuses a request, or None if the request is an ordinary query."""
+    _, flags, questions, answers, authorities, additionals = _HEADER.unpack_from(request)
+    if flags & _OPCODE:
+        return NOTIMP
+    question = _first_question(request)
+    if questions != 1 or not question:
+        return FORMERR
+    query_type, query_class = struct.unpack("!HH", question[-4:])
+    if query_type in _META_TYPES or query_class != _CLASS_IN or len(request) > MAX_QUERY_BYTES:
+        return REFUSED
+    rest = request[_HEADER.size + len(question) :]
+    if answers or authorities or additionals != bool(rest) or (rest and not _is_edns_record(rest)):
+        return REFUSED  # A TSIG or SIG(0) signature is an additional record.
+    return None
+
+
+def error_reply(request: bytes, code: int) -> bytes:
+    """Return a reply with a response code. It repeats the question, by which dnsmasq finds its request."""
+    identifier, flags, questions, *_ = _HEADER.unpack_from(request)
+    question = _first_question(request) if questions else b""
+    flags = _RESPONSE | flags & (_OPCODE | _RECURSION_DESIRED) | _RECURSION_AVAILABLE | code
+    return _HEADER.pack(identifier, flags, bool(question), 0, 0, 0) + question
+
+
+def _first_question(request: bytes) -> bytes:
+    """Return the name, type and class after the header, or no bytes if they are malformed."""
+    body, name_end = request[_HEADER.size :], 0
+    while name_end < min(len(body), _MAX_NAME_BYTES) and body[name_end] <= _MAX_LABEL_BYTES:
+        if body[name_end] == 0:
+            return body[: name_end + 5] if len(body) >= name_end + 5 else b""
+        name_end += 1 + body[name_end]
+    return b""
+
+
+def _is_edns_record(data: bytes) -> bool:
+    length = len(data) - _OPT_RECORD.size
+    return length >= 0 and _OPT_RECORD.unpack_from(data) == (0, _TYPE_OPT, length)
+
+
+class QueryLimit:
+    """A token bucket for the queries of one network."""
+
+    def __init__(self, network: str, clock: Callable[[], float] = time.monotonic) -> None:
+        self._network, self._clock = network, clock
+        self._tokens, self._filled_at = float(MAX_QUERY_BURST), clock()
+        self._next_warning = self._filled_at
+
+    def allows_query(self) -> bool:
+        """Count a query, and check whether it is within the limit."""
+        now = self._clock()
+        self._tokens = min(MAX_QUERY_BURST, self._tokens + (now - self._filled_at) * MAX_QUERY_RATE)
+        self._filled_at = now
+        if self._tokens >= 1:
+            self._tokens -= 1
+            return True
+        if now >= self._next_warning:
+            self._next_warning = now + WARNING_INTERVAL
+            LOG.warning(
+                "%s sends more than %d DNS queries per second, so the relay refuses some of them. "
+                "Find the VM that sends the queries, or give the network its own resolver.",
+                *(self._network, MAX_QUERY_RATE),
+            )
+        return False

@@ -1,0 +1,110 @@
+"""Protects the namespace of a DHCP and DNS service, and restores the protection if something removes it."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import socket
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from pyroute2.netlink.rtnl import RTMGRP_IPV4_RULE, RTMGRP_IPV6_RULE, RTMGRP_LINK, RTMGRP_TC
+
+from vswitchctl.drivers.dnsmasq.instance import RESERVATIONS, Instance
+from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_channel_in
+from vswitchctl.drivers.dnsmasq.no_forwarding import ip_families, stop_forwarding
+from vswitchctl.drivers.dnsmasq.release_gate import ReleaseGate, open_loopback_socket, open_release_socket
+from vswitchctl.drivers.dnsmasq.request_filter import install_request_filter
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netns import NETNS_DIR, enter
+from vswitchctl.errors import UserError
+
+REPAIR_DELAY: Final = 0.1
+"""The guard waits this many seconds after a change, so that one check covers a series of changes."""
+
+
+def protect(namespace: str) -> None:
+    """Add whatever is missing of the blackhole rules and the request filter. Raises UserError."""
+    try:
+        with_channel_in(namespace, _protect)
+    except OSError as error:
+        raise UserError(
+            f"cannot protect the DHCP and DNS service in the namespace {namespace}: {error}",
+            "check that the kernel has policy routing and the modules sch_ingress and cls_bpf",
+        ) from error
+
+
+def _protect(channel: Channel) -> None:
+    stop_forwarding(channel)
+    # A missing device is not an error. The guard adds the filter when the daemon has created the device.
+    for index, name in socket.if_nameindex():
+        if name == DEVICE:
+            install_request_filter(channel, index)
+
+
+class Guard:
+    """Keeps one namespace protected and runs its release gate, until `close` is called."""
+
+    def __init__(self, instance: Instance, report: Callable[[str], None]) -> None:
+        """Start the guard's tasks. The function `report` receives failures. Raises UserError and OSError."""
+        with ThreadPoolExecutor(1) as thread:
+            self._sockets = thread.submit(_open_sockets, instance.namespace).result()
+        changes, *gate_sockets = self._sockets
+        self._tasks = [asyncio.create_task(_keep_protected(instance, changes, report))]
+        if gate_sockets:
+            gate = ReleaseGate(instance.directory / RESERVATIONS, *gate_sockets)
+            self._tasks.append(asyncio.create_task(gate.run()))
+
+    async def close(self) -> None:
+        """End the tasks and close the sockets, which would keep a deleted namespace alive."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.wait(self._tasks)
+        for open_socket in self._sockets:
+            open_socket.close()
+
+
+def _open_sockets(namespace: str) -> list[socket.socket]:
+    """Open the guard's sockets in a namespace. The release gate needs none if the kernel has no IPv6."""
+    enter(namespace)
+    gate_sockets = [open_release_socket(), open_loopback_socket()] if socket.AF_INET6 in ip_families() else []
+    return [_open_change_socket(), *gate_sockets]
+
+
+def _open_change_socket() -> socket.socket:
+    """Open a socket that reports changes of rules, filters and devices in the calling thread's namespace."""
+    changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+    changes.bind((0, RTMGRP_LINK | RTMGRP_TC | RTMGRP_IPV4_RULE | RTMGRP_IPV6_RULE))
+    return changes
+
+
+async def _keep_protected(instance: Instance, changes: socket.socket, report: Callable[[str], None]) -> None:
+    """Protect the namespace now and after each change, until the task is cancelled.
+
+    The function `report` receives the message of each new failure, and an empty text after a recovery.
+    """
+    last_failure = ""
+    while True:
+        failure = ""
+        try:
+            await asyncio.to_thread(protect, instance.namespace)
+        except UserError as error:
+            # If the namespace is gone, the daemon either deletes the service or creates the namespace again.
+            failure = str(error) if (NETNS_DIR / instance.namespace).exists() and instance.wanted else ""
+        if failure != last_failure:
+            report(failure)
+            last_failure = failure
+        await _wait_for_changes(changes)
+
+
+async def _wait_for_changes(changes: socket.socket) -> None:
+    """Wait for a notification, and discard all notifications that have arrived by REPAIR_DELAY later."""
+    try:
+        await asyncio.get_running_loop().sock_recv(changes, 1)
+        await asyncio.sleep(REPAIR_DELAY)
+        while True:
+            changes.recv(1)
+    except OSError as error:
+        if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # ENOBUFS means that notifications were lost.
+            raise

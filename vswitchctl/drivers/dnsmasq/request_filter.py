@@ -1,0 +1,203 @@
+"""A tc ingress filter that lets only the requests of clients reach a DHCP and DNS service.
+
+dnsmasq trusts the contents of a DHCP message, and OpenFlow cannot match these contents. A DECLINE disables a
+reservation for ten minutes (dnsmasq, src/rfc2131.c, DHCPDECLINE; src/rfc3315.c, DHCP6DECLINE). A message also
+names its client itself: by chaddr in DHCPv4, and by an option of a Relay-forward message in DHCPv6.
+
+The filter is on the device inside the service's namespace. That device is not a port of Open vSwitch.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import struct
+from collections.abc import Iterator
+from typing import Final
+
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
+
+from vswitchctl.drivers.dnsmasq import classic_bpf as bpf
+from vswitchctl.drivers.dnsmasq.classic_bpf import Instruction, Line
+from vswitchctl.drivers.dnsmasq.namespace_netlink import send_request
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.message import QDISC, TC_H_INGRESS, attribute
+
+# These are offsets in an Ethernet frame. They hold because the filter drops IP options and extension headers.
+SOURCE_MAC, ETHERTYPE = 6, 12
+IPV4_VERSION, IPV4_FRAGMENT, IPV4_PROTOCOL, IPV4_SOURCE, IPV4_PAYLOAD = 14, 20, 23, 26, 34
+IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_PAYLOAD = 20, 22, 54
+DESTINATION_PORT, UDP_HEADER = 2, 8
+DHCPV6_MESSAGE: Final = IPV6_PAYLOAD + UDP_HEADER
+# RFC 2131 section 2 defines these fields.
+HTYPE, CIADDR, GIADDR, CHADDR, COOKIE, OPTIONS = (
+    IPV4_PAYLOAD + UDP_HEADER + offset for offset in (1, 12, 24, 28, 236, 240)
+)
+
+ARP, IPV4, IPV6 = 0x0806, 0x0800, 0x86DD
+DNS_PORT, DHCP_PORT, DHCPV6_PORT = 53, 67, 547
+
+# RFC 2132 defines these numbers.
+MAGIC_COOKIE: Final = 0x63825363
+PAD, OVERLOAD, MESSAGE_TYPE, END = 0, 52, 53, 255
+DISCOVER, REQUEST, RELEASE, INFORM = 1, 3, 7, 8
+
+DHCPV6_REQUESTS: Final = (1, 3, 4, 5, 6, 11)
+"""Solicit, Request, Confirm, Renew, Rebind and Information-request (RFC 8415 section 7.3)."""
+
+ICMP_ECHO_REQUEST: Final = 8
+ICMPV6_REQUESTS: Final = (128, 133, 135, 136)
+"""Echo request (RFC 4443), router solicitation, neighbour solicitation and advertisement (RFC 4861)."""
+
+MAX_OPTIONS_SEARCHED: Final = 20
+"""The message type must be among this many first options, because classic BPF has no loops."""
+
+# These numbers are from linux/rtnetlink.h, linux/pkt_cls.h and linux/pkt_sched.h.
+_TC_ACT_OK, _TC_ACT_SHOT = 0, 2
+_DIRECT_ACTION: Final = 1
+_TCA_KIND, _TCA_OPTIONS, _TCA_BPF_OPS_LEN, _TCA_BPF_OPS, _TCA_BPF_FLAGS = 1, 2, 4, 5, 8
+_QDISC_HANDLE, _INGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2
+_PRIORITY_AND_PROTOCOL: Final = 1 << 16 | socket.htons(3)  # Protocol 3 is ETH_P_ALL.
+
+
+def _accept_only(load: int, offset: int, *values: int) -> Iterator[Line]:
+    """Accept the frame if the field has one of the values, and drop it otherwise."""
+    yield Instruction(load, offset)
+    yield from (Instruction(bpf.IF_EQUAL, value, then="accept") for value in values)
+    yield Instruction(bpf.RETURN, _TC_ACT_SHOT)
+
+
+def require(load: int, offset: int, value: int) -> Iterator[Line]:
+    """Drop the frame unless the field has the value."""
+    yield Instruction(load, offset)
+    yield Instruction(bpf.IF_EQUAL, value, otherwise="drop")
+
+
+def _compare(load: int, offset: int, other_offset: int, then: str = "", otherwise: str = "") -> list[Line]:
+    """Jump depending on whether two fields are equal."""
+    return [
+        Instruction(load, offset),
+        Instruction(bpf.COPY_A_TO_X),
+        Instruction(load, other_offset),
+        Instruction(bpf.IF_EQUAL_X, 0, then, otherwise),
+    ]
+
+
+def _check_ipv6() -> Iterator[Line]:
+    yield Instruction(bpf.LOAD_BYTE, IPV6_NEXT_HEADER)
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_UDP, then="udp6")
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_TCP, then="tcp6")
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_FRAGMENT, then="fragment6")
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="drop")
+    yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, *ICMPV6_REQUESTS)
+    yield "fragment6"  # A large ping has fragments. Linux ignores fragmented neighbour discovery (RFC 6980).
+    yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, socket.IPPROTO_ICMPV6)
+    yield "udp6"
+    yield Instruction(bpf.LOAD_HALF, IPV6_PAYLOAD + DESTINATION_PORT)
+    yield Instruction(bpf.IF_EQUAL, DHCPV6_PORT, then="dhcp6")
+    yield "tcp6"
+    yield from _accept_only(bpf.LOAD_HALF, IPV6_PAYLOAD + DESTINATION_PORT, DNS_PORT)
+    yield "dhcp6"
+    yield from _accept_only(bpf.LOAD_BYTE, DHCPV6_MESSAGE, *DHCPV6_REQUESTS)
+
+
+def _check_ipv4() -> Iterator[Line]:
+    yield from require(bpf.LOAD_BYTE, IPV4_VERSION, 0x45)  # A longer header could contain a source route.
+    yield Instruction(bpf.LOAD_BYTE, IPV4_PROTOCOL)
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMP, then="icmp")
+    yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
+    yield Instruction(bpf.IF_ANY_BIT, 0x3FFF, then="drop")  # A later fragment could hide the message type.
+    yield Instruction(bpf.LOAD_BYTE, IPV4_PROTOCOL)
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_TCP, then="tcp")
+    yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_UDP, otherwise="drop")
+    yield Instruction(bpf.LOAD_HALF, IPV4_PAYLOAD + DESTINATION_PORT)
+    yield Instruction(bpf.IF_EQUAL, DHCP_PORT, then="dhcp")
+    yield "tcp"
+    yield from _accept_only(bpf.LOAD_HALF, IPV4_PAYLOAD + DESTINATION_PORT, DNS_PORT)
+    yield "icmp"
+    yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
+    yield Instruction(bpf.IF_ANY_BIT, 0x1FFF, then="accept")  # Only the first fragment has the ICMP type.
+    yield from _accept_only(bpf.LOAD_BYTE, IPV4_PAYLOAD, ICMP_ECHO_REQUEST)
+
+
+def _check_dhcp_client() -> Iterator[Line]:
+    """Drop a DHCPv4 message that names another client, or whose reply would go to another address."""
+    yield from require(bpf.LOAD_HALF, HTYPE, 0x0106)  # The hardware address is a MAC address of 6 bytes.
+    yield from _compare(bpf.LOAD_WORD, SOURCE_MAC, CHADDR, otherwise="drop")
+    yield from _compare(bpf.LOAD_HALF, SOURCE_MAC + 4, CHADDR + 4, otherwise="drop")
+    yield from require(bpf.LOAD_WORD, GIADDR, 0)
+    yield from _compare(bpf.LOAD_WORD, IPV4_SOURCE, CIADDR, then="options")
+    yield Instruction(bpf.IF_EQUAL, 0, then="options")
+    # A client may rebind from 0.0.0.0. dnsmasq acknowledges such a request only for the client's reservation.
+    yield from require(bpf.LOAD_WORD, IPV4_SOURCE, 0)
+    yield from require(bpf.LOAD_HALF, OPTIONS, MESSAGE_TYPE << 8 | 1)
+    yield from _accept_only(bpf.LOAD_BYTE, OPTIONS + 2, REQUEST)
+
+
+def _check_dhcp_type() -> Iterator[Line]:
+    """Find the first message type option, as dnsmasq does, and drop the message if it is a DECLINE.
+
+    A message without that option is a BOOTP request. If a load is past the end of the frame, Linux ends the
+    program and accepts the frame. Such a frame has no message type either.
+    """
+    yield Instruction(bpf.LOAD_WORD, COOKIE)
+    yield Instruction(bpf.IF_EQUAL, MAGIC_COOKIE, otherwise="accept")
+    yield Instruction(bpf.SET_X, OPTIONS)
+    for number in range(MAX_OPTIONS_SEARCHED):
+        yield Instruction(bpf.LOAD_BYTE_AFTER_X, 0)
+        yield Instruction(bpf.IF_EQUAL, MESSAGE_TYPE, then="message type")
+        yield Instruction(bpf.IF_EQUAL, END, then="accept")
+        yield Instruction(bpf.IF_EQUAL, OVERLOAD, then="drop")  # The type could be in the field 'file'.
+        yield Instruction(bpf.IF_EQUAL, PAD, then=f"skip {number}")
+        yield Instruction(bpf.LOAD_BYTE_AFTER_X, 1)
+        yield Instruction(bpf.ADD, 1)
+        yield f"skip {number}"
+        yield from (Instruction(bpf.ADD, 1), Instruction(bpf.ADD_X), Instruction(bpf.COPY_A_TO_X))
+    yield Instruction(bpf.RETURN, _TC_ACT_SHOT)
+    yield "message type"
+    yield from require(bpf.LOAD_BYTE_AFTER_X, 1, 1)
+    yield from _accept_only(bpf.LOAD_BYTE_AFTER_X, 2, DISCOVER, REQUEST, RELEASE, INFORM)
+
+
+_VERDICTS: Final[tuple[Line, ...]] = (
+    *("accept", Instruction(bpf.RETURN, _TC_ACT_OK)),
+    *("drop", Instruction(bpf.RETURN, _TC_ACT_SHOT)),
+)
+
+# A conditional jump reaches only 255 instructions, so the program has two parts with their own verdicts.
+PROGRAM: Final = bpf.assemble(
+    [
+        Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
+        Instruction(bpf.IF_EQUAL, socket.PACKET_LOOPBACK, then="accept"),  # See `release_gate.py`.
+        Instruction(bpf.LOAD_HALF, ETHERTYPE),
+        Instruction(bpf.IF_EQUAL, ARP, then="accept"),
+        Instruction(bpf.IF_EQUAL, IPV4, then="ipv4"),
+        Instruction(bpf.IF_EQUAL, IPV6, otherwise="drop"),
+        *_check_ipv6(),
+        "ipv4",
+        *_check_ipv4(),
+        "dhcp",
+        *_check_dhcp_client(),
+        *_VERDICTS,
+        "options",
+    ]
+) + bpf.assemble([*_check_dhcp_type(), *_VERDICTS])
+
+
+def install_request_filter(channel: Channel, index: int) -> None:
+    """Put the filter on the device with this index, unless the filter is there already. Raises OSError."""
+    our_filter = QDISC.pack(0, index, 1, _INGRESS_HOOK, _PRIORITY_AND_PROTOCOL) + attribute(
+        _TCA_KIND, b"bpf\0"
+    )
+    with contextlib.suppress(OSError):  # The kernel replies EINVAL or ENOENT if the filter is missing.
+        if PROGRAM in send_request(channel, rtnl.RTM_GETTFILTER, 0, our_filter):
+            return
+    qdisc = QDISC.pack(0, index, _QDISC_HANDLE, TC_H_INGRESS, 0) + attribute(_TCA_KIND, b"clsact\0")
+    with contextlib.suppress(FileExistsError):
+        send_request(channel, rtnl.RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, qdisc)
+    options = (
+        attribute(_TCA_BPF_OPS_LEN, struct.pack("=H", len(PROGRAM) // bpf.INSTRUCTION_BYTES))
+        + attribute(_TCA_BPF_OPS, PROGRAM)
+        + attribute(_TCA_BPF_FLAGS, struct.pack("=I", _DIRECT_ACTION))
+    )
+    send_request(channel, rtnl.RTM_NEWTFILTER, NLM_F_CREATE, our_filter + attribute(_TCA_OPTIONS, options))
