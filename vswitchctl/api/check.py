@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from itertools import chain
 from typing import Final
 
 from vswitchctl.api.host import Host
 from vswitchctl.compiler.budget import acl_costs, over_budget
+from vswitchctl.compiler.forward_budget import forward_errors
 from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Stored
@@ -40,7 +43,8 @@ def validation(draft: Draft) -> ValidationView:
 
     document = load_data(draft.topology, draft.sources)
     costs = acl_costs(document.topology) if document.topology is not None else ()
-    findings = (*document.findings, *over_budget(costs, place))
+    forwards = forward_errors(document.topology, draft.sources) if document.topology is not None else ()
+    findings = (*document.findings, *over_budget(costs, place), *forwards)
     return ValidationView(
         valid=not any(finding.severity == "error" for finding in findings),
         findings=tuple(DocumentFindingView(**dataclasses.asdict(finding)) for finding in findings),
@@ -59,12 +63,38 @@ def _of_kept(error: Finding, topology: Topology, kept: Collection[str]) -> Findi
     return dataclasses.replace(error, remedy=f"{error.remedy}{joint}{removal}" if error.remedy else removal)
 
 
-def check(document: TopologyDocument, known: Stored | None = None) -> None:
+def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
+    """Check a document against what the host has stored, and return the stored topology that it replaces."""
+    name = document.topology.name
+    stored = known(host, name)
+    # A rollback, and the plan before it, send a document of the history with `exact` set.
+    check(document, stored, _past_versions(host, name) if document.exact else ())
+    return stored
+
+
+def _past_versions(host: Host, name: str) -> Iterator[Topology]:
+    """Yield the topology of each generation in the history that has a readable document, newest first."""
+    try:
+        generations = host.inventory.history(name)
+    except NotFound:
+        return
+    for view in reversed(generations):
+        with suppress(NotFound, InvalidTopology):
+            yield host.inventory.past(name, view.generation).topology
+
+
+def check(document: TopologyDocument, known: Stored | None = None, past: Iterable[Topology] = ()) -> None:
     """Raises InvalidTopology with every error of the document, each at its place in the sender's file.
 
     known: the stored topology that it replaces; what both have in common is valid.
+    past: earlier versions of the topology, which are read only if the document exceeds a limit.
     """
-    errors = _errors(document, known)
+    topology = document.topology
+    errors: tuple[Finding, ...] = ()
+    if known is None or not shares_layout(topology, known.declared):
+        accepted = chain([known.declared] if known is not None else [], past)
+        errors = tuple(forward_errors(topology, document.sources, accepted))
+    errors = errors or _errors(document, known)
     if errors:
         raise InvalidTopology(errors)
 

@@ -74,7 +74,8 @@ async def rollback(topology: str, generation: Wanted, write: CreateDep) -> Respo
 
     def start() -> OperationView:
         host, expected = write.host, write.expected(topology)
-        check(host.inventory.past(topology, generation), known(host, topology))
+        document = host.inventory.past(topology, generation)
+        check(document, known(host, topology), [document.topology])
         return host.writer.rollback(topology, generation, expected_generation=expected)
 
     return await write.answer(start)

@@ -8,7 +8,7 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 
 from vswitchctl.api.access import HostDep, InventoryDep
-from vswitchctl.api.check import check, known, validation
+from vswitchctl.api.check import check_on_host, validation
 from vswitchctl.api.document import DOCUMENT, DocumentDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
@@ -62,8 +62,7 @@ def plan(
     `impact` lists reachability gained and lost by endpoints, connections that end, and what it costs the
     switch in flows.
     """
-    stored = known(host, document.topology.name)
-    check(document, stored)
+    stored = check_on_host(host, document)
     own = partial(host.planner.plan, document, flows=flows, impact=impact)
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
     view = planned(request, hosts, own=own, body=document)
@@ -107,7 +106,7 @@ async def apply(name: str, document: DocumentDep, write: CreateDep, confirm: Con
                 f"PUT it to /api/v1/topologies/{document.topology.name}",
             )
         expected = write.expected(name)
-        check(document, known(write.host, name))
+        check_on_host(write.host, document)
         return write.host.writer.apply(document, expected_generation=expected, confirm=confirm)
 
     return await write.answer(start)

@@ -23,7 +23,7 @@ def validate(
 ) -> None:
     """Check a topology file, without the daemon. Exit code 1 where it has errors."""
     document = load_file(file)
-    costs, too_much = _acls(document)
+    costs, too_much = _flow_costs(document)
     findings = (*document.findings, *too_much)
     valid = not document.errors and not too_much and not (strict and document.warnings)
     if json:
@@ -54,9 +54,10 @@ def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
-def _acls(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]:
-    """Flow costs of ACLs, and the findings about those above the budget."""
+def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]:
+    """Return the flow counts of the ACLs, and errors for ACLs and port forwards that need too many flows."""
     from vswitchctl.compiler.budget import acl_costs, over_budget
+    from vswitchctl.compiler.forward_budget import forward_errors
     from vswitchctl.topology.source import place_in
 
     topology = document.topology
@@ -64,4 +65,4 @@ def _acls(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]
         return (), ()
     costs, sources = acl_costs(topology), document.sources
     found = over_budget(costs, lambda path: place_in(sources, topology, path))
-    return costs, tuple(found)
+    return costs, (*found, *forward_errors(topology, sources))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Annotated, Any, Literal, Self, TypeGuard
@@ -68,6 +69,9 @@ MTU_MIN, MTU_MAX = 68, 65535
 
 UID_MAX = 2**32 - 2
 """The highest user id: -1 stands for none, credentials(7)."""
+
+MAX_TRUNK_INTERFACES = 20_000
+"""Maximum number of VLAN interfaces that all `trunk: all` keys of a document may stand for."""
 
 NAME = r"^[A-Za-z0-9][A-Za-z0-9_.-]*$"
 
@@ -275,7 +279,8 @@ class Interface(Entity):
     @property
     def declared_ip(self) -> tuple[str, ...]:
         """Its addresses without those that were chosen."""
-        return tuple(text for text in self.ip if text not in (self.chosen or ()))
+        chosen = set(self.chosen or ())
+        return tuple(text for text in self.ip if text not in chosen)
 
 
 class Placed(Entity):
@@ -568,6 +573,21 @@ def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespa
     return node.model_copy(update={"interfaces": {**node.interfaces, **fresh}}) if fresh else node
 
 
+def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network]) -> None:
+    """Raise ValueError if `trunk: all` would add too many interfaces. Existing interfaces do not count."""
+    tenant_networks = Counter(network.tenant for network in tagged.values())
+    added = 0
+    for node in nodes.values():
+        if isinstance(node, (Namespace, Vm)):
+            trunks = sum(interface.trunk is not None for interface in node.interfaces.values())
+            added += max(0, trunks * tenant_networks[node.tenant] - len(node.interfaces))
+    if added > MAX_TRUNK_INTERFACES:
+        raise ValueError(
+            f"'trunk: all' would add {added:,} VLAN interfaces, and the limit is {MAX_TRUNK_INTERFACES:,}; "
+            "declare only the VLAN interfaces that each node needs"
+        )
+
+
 class Topology(Entity):
     """A whole document."""
 
@@ -614,6 +634,9 @@ class Topology(Entity):
     def _with_trunks(cls, nodes: dict[str, Node], info: ValidationInfo) -> dict[str, Node]:
         """Add the VLAN interfaces that 'trunk: all' stands for."""
         networks = {} if info.context is STORED else info.data.get("networks", {})
+        networks = {name: network for name, network in networks.items() if network.vlan is not None}
+        if networks:
+            _refuse_large_trunks(nodes, networks)
         return {
             name: with_trunk(node, networks) if networks and isinstance(node, EndpointNode) else node
             for name, node in nodes.items()

@@ -3,47 +3,22 @@
 from __future__ import annotations
 
 import hashlib
-from bisect import bisect_right
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from functools import lru_cache
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
-from itertools import accumulate, chain
-from typing import NamedTuple
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from ipaddress import IPv4Address, IPv6Address
+from itertools import chain
 
 from vswitchctl.errors import Conflict
-from vswitchctl.model.address_ranges import bounds
 from vswitchctl.model.topology import Namespace, Topology, Tun
+from vswitchctl.topology.address_spans import AddressSequence, Span, SpanSet, without
 from vswitchctl.topology.dhcp import service_addresses
 from vswitchctl.topology.nat import outer_ranges
-from vswitchctl.topology.routing import AnyAddress, AnyNetwork, networks_of
+from vswitchctl.topology.routing import AnyAddress, AnyNetwork
+from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
 
 SLAAC_LENGTH = 64
 """RFC 4291 section 2.5.1: interface identifiers have 64 bits, so hosts form addresses in a /64 alone."""
-
-
-class Span(NamedTuple):
-    """Consecutive addresses of an IP version, as numbers."""
-
-    version: int
-    first: int
-    last: int
-
-    @staticmethod
-    def of(text: str) -> Span:
-        """Of a range, an address or a subnet as the model has them."""
-        return _span(text)
-
-    def covers(self, other: Span) -> bool:
-        return self.version == other.version and self.first <= other.first and other.last <= self.last
-
-
-@lru_cache(maxsize=4096)
-def _span(text: str) -> Span:
-    if "/" in text:
-        subnet = ip_network(text, strict=False)
-        return Span(subnet.version, int(subnet.network_address), int(subnet.broadcast_address))
-    first, last = bounds(text)
-    return Span(first.version, int(first), int(last))
 
 
 def bare(text: str) -> str:
@@ -51,28 +26,47 @@ def bare(text: str) -> str:
     return text.partition("/")[0]
 
 
-def named_addresses(topology: Topology, network: str) -> Iterator[Span]:
-    """What the topology names beside interfaces: next hops, outer addresses, time servers, peers of rules.
+class NamedAddresses:
+    """The addresses that a topology names outside its interfaces, which `ip: auto` must not choose.
 
-    A new endpoint with the address of a peer would have what the rule allows that.
+    These are next hops, outer addresses, time servers and the peers of ACL rules. A new endpoint with the
+    address of a peer would get the access that the rule gives to the peer.
     """
-    options = topology.networks[network].dhcp
-    if options is not None:
-        outside = (options.gateway, *options.ntp, *(route.via for route in options.routes))
-        yield from (Span.of(address) for address in outside if address is not None)
-    for router in topology.routers.values():
-        if network in networks_of(router):
-            yield from (Span.of(route.via) for route in router.routes)
-        if network == router.outside:
-            yield from (Span(4, *addresses) for addresses, _ in outer_ranges(router))
+
+    def __init__(self, topology: Topology) -> None:
+        self.everywhere = _sort_by_version(_named_in_all_networks(topology))
+        self._next_hops: dict[str, Mapping[int, Sequence[int]]] = {}
+        self._spans = defaultdict[str, list[Span]](list)
+        for router in topology.routers.values():
+            next_hops = [Span.of(route.via) for route in router.routes]
+            self._next_hops.update(dict.fromkeys(router.networks, _sort_by_version(next_hops)))
+            if router.outside is not None:
+                outer = (Span(4, *addresses) for addresses, _ in outer_ranges(router))
+                self._spans[router.outside] += (*next_hops, *outer)
+        for interface in topology.endpoints().values():
+            if interface.allowed:
+                self._spans[interface.network] += (Span.of(pair.ip) for pair in interface.allowed if pair.ip)
+        for name, network in topology.networks.items():
+            if network.dhcp is not None:
+                servers = (network.dhcp.gateway, *network.dhcp.ntp, *(one.via for one in network.dhcp.routes))
+                self._spans[name] += (Span.of(address) for address in servers if address is not None)
+
+    def in_network(self, name: str, subnets: Iterable[Span]) -> Iterator[Span]:
+        """Yield the addresses that are named for one network only."""
+        yield from self._spans.get(name, ())
+        for subnet in subnets if name in self._next_hops else ():
+            numbers = self._next_hops[name][subnet.version]
+            inside = numbers[bisect_left(numbers, subnet.first) : bisect_right(numbers, subnet.last)]
+            yield from (Span(subnet.version, number, number) for number in inside)
+
+
+def _named_in_all_networks(topology: Topology) -> Iterator[Span]:
+    """Yield the single addresses that no network may choose."""
     for node in topology.nodes.values():
         if isinstance(node, Namespace):
             yield from (Span.of(route.via) for route in node.routes)
         if isinstance(node, Tun):
             yield from map(Span.of, map(bare, node.ip))
-    for interface in topology.endpoints().values():
-        if interface.network == network:
-            yield from (Span.of(pair.ip) for pair in interface.allowed if pair.ip is not None)
     peers = (rule.peer.cidr for rules in topology.acls.values() for rule in rules)
     grouped = (address for group in topology.groups.values() for address in group.addresses)
     for cidr in chain(peers, grouped):
@@ -81,62 +75,112 @@ def named_addresses(topology: Topology, network: str) -> Iterator[Span]:
             yield peer
 
 
+def _sort_by_version(addresses: Iterable[Span]) -> Mapping[int, Sequence[int]]:
+    """Return the numbers of single addresses for each IP version, sorted and without duplicates."""
+    distinct = sorted(set(addresses))
+    return {version: [span.first for span in distinct if span.version == version] for version in (4, 6)}
+
+
+class NetworkPools:
+    """The pools of one network, one for each subnet, in the order of the file."""
+
+    def __init__(self, topology: Topology, name: str, named: NamedAddresses) -> None:
+        network = topology.networks[name]
+        self._index = SubnetIndex(_outermost(index_subnets(network.subnets)))
+        subnets = [_subnet_span(subnet) for subnet in self._index.subnets]
+        servers = (str(one.address) for one in service_addresses(topology, name))
+        edges = chain.from_iterable(map(_edges, self._index.subnets))
+        blocked = SpanSet((*map(Span.of, (*network.reserved, *network.gateway, *servers)), *edges))
+        ranges = self._group_by_subnet(map(Span.of, network.range))
+        holes = self._group_by_subnet(named.in_network(name, subnets))
+        self.pools: list[SubnetPool] = []
+        for position, whole in enumerate(subnets):
+            # A name for the whole subnet, as in `allowed`, does not take the subnet's addresses away.
+            excluded = [*blocked.overlapping(whole), *(span for span in holes[position] if span != whole)]
+            skipped = named.everywhere[whole.version] if whole.first < whole.last else ()
+            free = AddressSequence(without(ranges[position] or [whole], excluded), skipped)
+            subnet = self._index.subnets[position]
+            self.pools.append(SubnetPool(name, subnet, free, blocked, has_range=bool(ranges[position])))
+
+    def _group_by_subnet(self, spans: Iterable[Span]) -> Mapping[int, list[Span]]:
+        groups = defaultdict[int, list[Span]](list)
+        for span in spans:
+            for position in self._index.positions(*span):
+                groups[position].append(span)
+        return groups
+
+    def group_by_pool(self, addresses: Iterable[str]) -> dict[SubnetPool, list[str]]:
+        """Sort addresses into the pools of their subnets. Addresses outside all subnets are left out."""
+        groups: dict[SubnetPool, list[str]] = {}
+        for text in addresses:
+            for position in self._index.positions(*Span.of(bare(text))):
+                groups.setdefault(self.pools[position], []).append(text)
+        return groups
+
+
+def _outermost(index: SubnetIndex) -> Iterator[AnyNetwork]:
+    """Yield the subnets that are not inside another subnet. Validation reports those that are."""
+    for position, subnet in enumerate(index.subnets):
+        if list(index.positions(*_subnet_span(subnet))) == [position]:
+            yield subnet
+
+
+def _subnet_span(subnet: AnyNetwork) -> Span:
+    return Span(subnet.version, int(subnet.network_address), int(subnet.broadcast_address))
+
+
 class SubnetPool:
     """The addresses of one subnet that `ip: auto` chooses from."""
 
-    def __init__(self, topology: Topology, name: str, subnet: str, named: Iterable[Span]) -> None:
-        """name: of the network. named: `named_addresses` of it."""
-        self._name, network = name, topology.networks[name]
-        self._subnet: AnyNetwork = ip_network(subnet)
-        whole = Span.of(subnet)
-        ranges = [one for one in map(Span.of, network.range) if whole.covers(one)]
-        self._has_range = bool(ranges)
-        server = (str(one.address) for one in service_addresses(topology, name))
-        self._blocked = [*map(Span.of, (*network.reserved, *network.gateway, *server)), *_edges(self._subnet)]
-        inside = [span for span in named if whole.covers(span) and span != whole]
-        self._free = without(ranges or [whole], [*self._blocked, *inside])
-        self._ends = list(accumulate(span.last - span.first + 1 for span in self._free))
-
-    def around(self, text: str) -> bool:
-        """Whether an address is in the subnet."""
-        address = ip_address(bare(text))
-        return address.version == self._subnet.version and address in self._subnet
+    def __init__(
+        self, network: str, subnet: AnyNetwork, free: AddressSequence, blocked: SpanSet, *, has_range: bool
+    ) -> None:
+        """`blocked` holds the addresses that an interface may not keep, even if it has them already."""
+        self._name, self._subnet, self._has_range = network, subnet, has_range
+        self._free, self._blocked = free, blocked
+        self._next_try: dict[int, int] = {}
 
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
-        """The first address that the interface has already and can keep; '' where there is none."""
+        """Return the first address that the interface has already and can keep, or ''.
+
+        `kept` are the former addresses of the interface in this subnet.
+        """
         network = int(self._subnet.network_address)
         formed = [self._text(network | slaac_identifier(mac))] if self._forms else []
         for text in (*formed, *kept):
-            if bare(text) not in used and self.around(text):
+            if bare(text) not in used:
                 span = Span.of(bare(text))
-                if not any(blocked.covers(span) for blocked in self._blocked):
+                if not self._blocked.overlapping(span):
                     return self._text(span.first)
         return ""
 
     def free(self, mac: str, used: Collection[str]) -> str:
-        """A free address. Raises Conflict where there is none."""
-        for number in self._from(mac):
-            text = self._text(number)
-            if bare(text) not in used:
-                return text
+        """Return the first free address from the position that follows from the MAC. Raises Conflict.
+
+        The pool remembers which addresses it found in `used`, and jumps over them in later calls. Call
+        `forget_used` after you remove an address from `used`.
+        """
+        size = self._free.size
+        digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
+        position, visited = int.from_bytes(digest, "big") % max(size, 1), list[int]()
+        while len(self._next_try) < size:
+            if position not in self._next_try:
+                text = self._text(self._free[position])
+                if bare(text) not in used:
+                    self._next_try.update(dict.fromkeys(visited, position))
+                    return text
+                self._next_try[position] = (position + 1) % size
+            visited.append(position)
+            position = self._next_try[position]
         what = "the range" if self._has_range else f"subnet {self._subnet}"
         raise Conflict(
             f"no address is left in {what} of network '{self._name}'",
             "widen 'range'" if self._has_range else "add another subnet, or remove interfaces",
         )
 
-    def _from(self, mac: str) -> Iterator[int]:
-        """Every free address, from the place that follows from the MAC."""
-        if not self._free:
-            return
-        digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
-        place = int.from_bytes(digest, "big") % self._ends[-1]
-        at = bisect_right(self._ends, place)
-        first = self._free[at].last - (self._ends[at] - 1 - place)
-        yield from _numbers(first, self._free[at].last)
-        for span in (*self._free[at + 1 :], *self._free[:at]):
-            yield from _numbers(span.first, span.last)
-        yield from _numbers(self._free[at].first, first - 1)
+    def forget_used(self) -> None:
+        """Make `free` look at every address again."""
+        self._next_try.clear()
 
     @property
     def _forms(self) -> bool:
@@ -160,29 +204,3 @@ def _edges(subnet: AnyNetwork) -> Iterator[Span]:
         yield Span.of(str(subnet.network_address))
         if subnet.version == 4:
             yield Span.of(str(subnet.broadcast_address))
-
-
-def _numbers(first: int, last: int) -> Iterator[int]:
-    """As `range`, which has no length beyond 2^63."""
-    while first <= last:
-        yield first
-        first += 1
-
-
-def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
-    """What is left of spans of one subnet, in order and each address once."""
-    left = list[Span]()
-    punched = sorted(holes)
-    for span in sorted(spans):
-        first = max(span.first, left[-1].last + 1 if left else 0)
-        for hole in punched:
-            if hole.version != span.version or hole.last < first:
-                continue
-            if hole.first > span.last:
-                break
-            if first < hole.first:
-                left.append(Span(span.version, first, hole.first - 1))
-            first = max(first, hole.last + 1)
-        if first <= span.last:
-            left.append(Span(span.version, first, span.last))
-    return left

@@ -6,14 +6,15 @@ Every host serves the same from the topology alone, so there are no leases to sh
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_interface, ip_network
+from collections.abc import Collection, Iterator, Mapping
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.model.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.topology import Network, Topology, split_end
-from vswitchctl.topology.nat import outer_addresses
+from vswitchctl.topology.nat import outer_addresses, sharing_routers
 from vswitchctl.topology.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
+from vswitchctl.topology.subnet_index import index_subnets
 
 
 class Reservation(NamedTuple):
@@ -95,15 +96,15 @@ def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress
 
 
 def _service_addresses(
-    topology: Topology, name: str, network: Network, gateways: dict[AnyNetwork, AnyAddress]
+    topology: Topology, name: str, network: Network, gateways: Mapping[AnyNetwork, AnyAddress]
 ) -> Iterator[ServiceAddress]:
     options = network.dhcp or Dhcp()
-    for subnet in map(ip_network, network.subnets):
+    taken = _taken_addresses(topology, name, network) if len(gateways) < len(network.subnets) else set()
+    for subnet in index_subnets(network.subnets).subnets:
         if subnet in gateways:
             yield ServiceAddress(gateways[subnet], subnet, routed=True)
         elif isinstance(subnet, IPv4Network):
             own = ip_address(options.address) if options.address else None
-            taken = {options.gateway, *network.gateway, *_outer_addresses(topology, name)}
             address = own if own is not None and own in subnet else _highest(subnet, taken)
             if address is not None:
                 yield ServiceAddress(address, subnet, routed=False)
@@ -112,18 +113,19 @@ def _service_addresses(
             yield ServiceAddress(IPv6Address(int(subnet[0]) | identifier), subnet, routed=False)
 
 
-def _outer_addresses(topology: Topology, name: str) -> Iterator[str]:
-    """Next hops and translated addresses in an outer network."""
-    for router in topology.routers.values():
-        if router.outside == name:
-            yield from (route.via for route in router.routes)
-    yield from (str(IPv4Address(number)) for _, number in outer_addresses(topology, name))
+def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int]:
+    """Return the IPv4 addresses of the gateways, and of the next hops and NAT in an outer network."""
+    routers = [topology.routers[router] for router in sharing_routers(topology).get(name, ())]
+    next_hops = (route.via for router in routers for route in router.routes)
+    texts = {network.dhcp.gateway if network.dhcp else None, *network.gateway, *next_hops}
+    taken = {int(IPv4Address(text)) for text in texts if text and ":" not in text}
+    return taken.union(number for _, number in outer_addresses(topology, name))
 
 
-def _highest(subnet: IPv4Network, taken: Collection[str | None]) -> AnyAddress | None:
+def _highest(subnet: IPv4Network, taken: Collection[int]) -> AnyAddress | None:
     """The highest address that hosts may have, but for those taken; None in a subnet of one or two."""
-    hosts = (subnet[-back] for back in range(2, subnet.num_addresses))
-    return next((address for address in hosts if str(address) not in taken), None)
+    hosts = range(int(subnet.broadcast_address) - 1, int(subnet.network_address), -1)
+    return next((IPv4Address(number) for number in hosts if number not in taken), None)
 
 
 def interface_identifier(mac: str) -> int:

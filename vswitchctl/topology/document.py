@@ -59,6 +59,16 @@ class Document:
         return self.topology
 
 
+MAX_FINDINGS = 1000
+"""Maximum number of errors, and of warnings, that are reported for one document."""
+
+TOO_MANY_ERRORS = (
+    f"the check stopped at the limit of {MAX_FINDINGS:,} errors",
+    "correct the errors that are listed, and check the document again",
+)
+"""The message and the remedy of the last error of a document that has more errors."""
+
+
 def in_order(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Findings by file and line, each once; at one place errors come before warnings."""
     return tuple(

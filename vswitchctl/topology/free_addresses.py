@@ -16,16 +16,25 @@ from typing import Final
 from vswitchctl.errors import Conflict
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import EndpointNode, Interface, Node, Topology, split_end
-from vswitchctl.topology.address_pools import SubnetPool, bare, named_addresses
+from vswitchctl.topology.address_pools import NamedAddresses, NetworkPools, SubnetPool, bare
 
 Taken = Mapping[tuple[str, str], str]
 """(network, address without its prefix length) -> the MAC address of its holder."""
 
 NONE_TAKEN: Final[Taken] = MappingProxyType({})
 
+USUAL_ADDRESSES = 4
+"""Number of addresses of each interface that do not count towards MAX_FURTHER_ADDRESSES."""
+
+MAX_FURTHER_ADDRESSES = 10_000
+"""Maximum number of further addresses that one change may choose.
+
+An interface gets an address in each subnet, so a small file could otherwise request millions of addresses.
+"""
+
 
 class NoAddressLeft(Conflict):
-    """A subnet or range is used up. end: the interface that gets no address."""
+    """A range is used up, or too many addresses are requested. end: the interface that gets no address."""
 
     def __init__(self, message: str, remedy: str = "", end: str = "") -> None:
         super().__init__(message, remedy)
@@ -36,7 +45,7 @@ class NetworkAddresses:
     """The addresses in use in one network, with their holders; chooses free ones for further interfaces."""
 
     def __init__(self, topology: Topology, network: str) -> None:
-        self._pools = _pools(topology, network)
+        self._pools = _pools(topology, [network]).get(network)
         self._holders = dict[str, object]()
         for end, interface in topology.endpoints().items():
             if interface.network == network:
@@ -53,11 +62,17 @@ class NetworkAddresses:
         None that the topology names is chosen. kept: former addresses, which the holder keeps where no other
         has them. Raises Conflict where none is left.
         """
+        if self._pools is None:
+            return ()
+        kept_by_pool = self._pools.group_by_pool(kept)
         for address in map(bare, kept):
             if self._holders.get(address) == holder:
                 del self._holders[address]
+        for pool in kept_by_pool:
+            pool.forget_used()
         found = tuple(
-            pool.held(mac, kept, self._holders) or pool.free(mac, self._holders) for pool in self._pools
+            pool.held(mac, kept_by_pool.get(pool, ()), self._holders) or pool.free(mac, self._holders)
+            for pool in self._pools.pools
         )
         self.hold(holder, found)
         return found
@@ -92,7 +107,9 @@ def with_chosen_addresses(
     }
     if not automatic:
         return topology
-    pools = {name: _pools(topology, name) for name in {one.network for one in automatic.values()}}
+    _refuse_too_many(topology, former, automatic)
+    networks = _pools(topology, {one.network for one in automatic.values()})
+    pools = defaultdict[str, list[SubnetPool]](list, {name: one.pools for name, one in networks.items()})
     macs = {end: topology.endpoint_mac(end) for end in automatic}
     declared, used = set(macs.values()), defaultdict[str, set[str]](set)
     joined = defaultdict[tuple[str, str], list[str]](list)
@@ -106,13 +123,14 @@ def with_chosen_addresses(
     present = _Present(former, topology)
     wanted = list[tuple[str, Interface, str, SubnetPool]]()
     chosen = {end: dict[SubnetPool, str]() for end in automatic}
-    for end, interface in automatic.items():
-        mac, own = macs[end], interface.declared_ip
-        kept = (*present.of(end, interface, mac), *joined[interface.network, mac])
+    for end, interface in (item for item in automatic.items() if item[1].network in networks):
+        mac, group_by_pool = macs[end], networks[interface.network].group_by_pool
+        own = group_by_pool(interface.declared_ip)
+        kept = group_by_pool((*present.of(end, interface, mac), *joined[interface.network, mac]))
         for pool in pools[interface.network]:
-            if any(pool.around(text) for text in own):
+            if pool in own:
                 continue
-            held = pool.held(mac, kept, used[interface.network])
+            held = pool.held(mac, kept.get(pool, ()), used[interface.network])
             if held:
                 chosen[end][pool] = held
                 used[interface.network].add(bare(held))
@@ -130,6 +148,24 @@ def with_chosen_addresses(
         for end, found in chosen.items()
     }
     return _with_addresses(topology, order)
+
+
+def _refuse_too_many(topology: Topology, former: Topology | None, automatic: Mapping[str, Interface]) -> None:
+    """Raise NoAddressLeft beyond MAX_FURTHER_ADDRESSES. Addresses that were chosen earlier do not count."""
+    further = dict[str, int]()
+    for end, interface in automatic.items():
+        network = topology.networks.get(interface.network)
+        if network is not None and len(network.subnets) > USUAL_ADDRESSES:
+            stored = former.interface(end) if former is not None else None
+            present = max(USUAL_ADDRESSES, len(interface.ip), len(stored.ip) if stored is not None else 0)
+            further[end] = max(0, len(network.subnets) - present)
+    if sum(further.values()) > MAX_FURTHER_ADDRESSES:
+        raise NoAddressLeft(
+            f"'ip: auto' would choose {sum(further.values()):,} addresses beyond the first {USUAL_ADDRESSES} "
+            f"of each interface, and the limit is {MAX_FURTHER_ADDRESSES:,}",
+            "an interface gets an address in every subnet of its network, so use networks with fewer subnets",
+            max(further, key=further.__getitem__),
+        )
 
 
 def changed_addresses(topology: Topology, former: Topology | None) -> dict[str, tuple[str, ...]]:
@@ -170,12 +206,10 @@ class _Present:
         return (*brought, *self._by_mac.get((interface.network, mac), ()))
 
 
-def _pools(topology: Topology, network: str) -> tuple[SubnetPool, ...]:
-    declared = topology.networks.get(network)
-    if declared is None:
-        return ()
-    named = tuple(named_addresses(topology, network)) if declared.subnets else ()
-    return tuple(SubnetPool(topology, network, subnet, named) for subnet in declared.subnets)
+def _pools(topology: Topology, networks: Iterable[str]) -> dict[str, NetworkPools]:
+    """Return the pools of each of these networks that the topology declares."""
+    named = NamedAddresses(topology)
+    return {name: NetworkPools(topology, name, named) for name in networks if name in topology.networks}
 
 
 def _with_addresses(topology: Topology, chosen: Mapping[str, Sequence[str]]) -> Topology:

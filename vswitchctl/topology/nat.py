@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
+from vswitchctl.memo import Latest
 from vswitchctl.model.nat import Forward, Range, pool_range
 from vswitchctl.model.topology import EndpointNode, Router, Topology
 
@@ -25,11 +26,18 @@ class Target(NamedTuple):
 
 def sharing_routers(topology: Topology) -> Mapping[str, tuple[str, ...]]:
     """Outer network -> the routers that translate addresses to it."""
+    return _cached_outer_networks(topology.routers)
+
+
+def _routers_by_outer_network(routers: Mapping[str, Router]) -> Mapping[str, tuple[str, ...]]:
     found = defaultdict[str, list[str]](list)
-    for name, router in topology.routers.items():
+    for name, router in routers.items():
         if router.outside is not None:
             found[router.outside].append(name)
     return {network: tuple(names) for network, names in found.items()}
+
+
+_cached_outer_networks = Latest(_routers_by_outer_network)
 
 
 def outer_ranges(router: Router) -> Iterator[tuple[Range, str]]:
@@ -48,9 +56,8 @@ def outer_addresses(topology: Topology, network: str) -> tuple[tuple[int, int], 
     gateways = {int(IPv4Address(text)) for text in topology.networks[network].gateway if ":" not in text}
     found = {
         address
-        for router in topology.routers.values()
-        if router.outside == network
-        for addresses, _ in outer_ranges(router)
+        for name in sharing_routers(topology).get(network, ())
+        for addresses, _ in outer_ranges(topology.routers[name])
         for address in range(addresses.first, addresses.last + 1)
     }
     return tuple((4, address) for address in sorted(found - gateways))

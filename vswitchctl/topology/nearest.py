@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 MOST_LISTED = 8
 """Maximum number of names listed where none is similar."""
@@ -18,6 +18,12 @@ def nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
     lower = {candidate.lower(): candidate for candidate in reversed(candidates)}
     found = difflib.get_close_matches(name[:64].lower(), lower, n=1, cutoff=cutoff)
     return lower[found[0]] if found else None
+
+
+def list_some(items: Sequence[object]) -> str:
+    """Join the first items for a message, and say how many more there are."""
+    listed = ", ".join(map(str, items[:MOST_LISTED]))
+    return f"{listed} and {len(items) - MOST_LISTED:,} more" if len(items) > MOST_LISTED else listed
 
 
 def one_of(name: str, known: Collection[str], introduction: str) -> str:

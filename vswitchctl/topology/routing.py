@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import (
     IPv4Address,
@@ -17,13 +17,16 @@ from ipaddress import (
     ip_network,
 )
 
+from vswitchctl.memo import Latest
 from vswitchctl.model.topology import (
+    Interface,
     Namespace,
     Network,
     Router,
     Topology,
     Uplink,
 )
+from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
 
 AnyAddress = IPv4Address | IPv6Address
 AnyNetwork = IPv4Network | IPv6Network
@@ -34,9 +37,17 @@ def _subnet(text: str) -> AnyNetwork:
     return ip_network(text)
 
 
-def router_of(topology: Topology) -> dict[str, str]:
+def router_of(topology: Topology) -> Mapping[str, str]:
     """Network -> the router that it is in."""
-    return {network: name for name, router in topology.routers.items() for network in router.networks}
+    return _cached_router_names(topology.routers)
+
+
+def _router_names(routers: Mapping[str, Router]) -> Mapping[str, str]:
+    return {network: name for name, router in routers.items() for network in router.networks}
+
+
+_cached_router_names = Latest(_router_names)
+"""Callers look up the router of every network or node, so the mapping is built once for a topology."""
 
 
 def outer_router(network: str) -> str:
@@ -65,15 +76,24 @@ def networks_of(router: Router) -> tuple[str, ...]:
     return router.networks if router.outside is None else (*router.networks, router.outside)
 
 
-def routed_subnets(network: Network) -> dict[AnyNetwork, AnyAddress]:
+def routed_subnets(network: Network) -> Mapping[AnyNetwork, AnyAddress]:
     """Subnet -> its gateway. Subnets without one are not routed."""
-    gateways = [ip_address(text) for text in network.gateway]
-    return {
-        subnet: gateway
-        for subnet in map(_subnet, network.subnets)
-        for gateway in gateways
-        if gateway.version == subnet.version and gateway in subnet
+    return _index_gateways(network.subnets, network.gateway)[0]
+
+
+@lru_cache(maxsize=4096)
+def _index_gateways(
+    subnets: tuple[str, ...], gateways: tuple[str, ...]
+) -> tuple[Mapping[AnyNetwork, AnyAddress], SubnetIndex]:
+    """Return the gateway of each subnet that has a gateway, and an index of these subnets."""
+    index = index_subnets(subnets)
+    by_position = {
+        position: gateway
+        for gateway in map(ip_address, gateways)
+        for position in index.positions(gateway.version, int(gateway), int(gateway))
     }
+    routed = {index.subnets[position]: by_position[position] for position in sorted(by_position)}
+    return routed, SubnetIndex(routed)
 
 
 class RoutedSubnets:
@@ -103,7 +123,8 @@ class RoutedSubnets:
 
 def is_routed(network: Network, address: str) -> bool:
     """Whether the address (with or without its prefix length) is in a subnet with a gateway."""
-    return any(ip_interface(address).ip in subnet for subnet in routed_subnets(network))
+    _, routed = _index_gateways(network.subnets, network.gateway)
+    return routed.find(ip_interface(address).ip) is not None
 
 
 def uplinks_of(topology: Topology, network: str) -> list[str]:
@@ -126,9 +147,8 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
     for name, interface in node.interfaces.items() if node.default_route else ():
         if interface.network not in routed:
             continue
-        for subnet, gateway in routed_subnets(topology.networks[interface.network]).items():
-            own = [ip_interface(text) for text in interface.ip]
-            near = any(one.ip in subnet and gateway in one.network for one in own)
+        for subnet, gateway, own in _addresses_by_gateway(topology.networks[interface.network], interface):
+            near = any(gateway in one.network for one in own)
             if (near or _is_lone(subnet, own)) and gateway.version not in taken:
                 taken.add(gateway.version)
                 yield name, "0.0.0.0/0" if gateway.version == 4 else "::/0", str(gateway)
@@ -138,10 +158,23 @@ def lone_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, st
     """(interface, gateway) where an address in its subnet is a /32 or /128, so no other is on-link."""
     for name, interface in node.interfaces.items():
         network = topology.networks.get(interface.network)
-        for subnet, gateway in routed_subnets(network).items() if network is not None else ():
-            own = [ip_interface(text) for text in interface.ip]
+        for subnet, gateway, own in _addresses_by_gateway(network, interface) if network is not None else ():
             if _is_lone(subnet, own):
                 yield name, str(gateway)
+
+
+def _addresses_by_gateway(
+    network: Network, interface: Interface
+) -> Iterator[tuple[AnyNetwork, AnyAddress, list[IPv4Interface | IPv6Interface]]]:
+    """Yield each routed subnet in which the interface has addresses, with its gateway and these addresses."""
+    gateways, routed = _index_gateways(network.subnets, network.gateway)
+    by_position = defaultdict[int, list[IPv4Interface | IPv6Interface]](list)
+    for address in map(ip_interface, interface.ip if gateways else ()):
+        for position in routed.positions(address.version, int(address), int(address)):
+            by_position[position].append(address)
+    for position in sorted(by_position):
+        subnet = routed.subnets[position]
+        yield subnet, gateways[subnet], by_position[position]
 
 
 def _is_lone(subnet: AnyNetwork, own: Sequence[IPv4Interface | IPv6Interface]) -> bool:

@@ -15,7 +15,7 @@ from pydantic_core import ErrorDetails
 
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
-from vswitchctl.topology.document import Finding
+from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
 from vswitchctl.topology.nearest import nearest
 from vswitchctl.topology.shape_words import NODES, in_words, keys_at, kind_of
 from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, path_text, place_of
@@ -67,7 +67,9 @@ def check_shape(data: Any, place: Place) -> Shape:
         except ValidationError as error:
             details = error.errors(include_url=False)
             if data_now is data:
-                findings += [finding for d in details for finding in _finding(d, data, place)]
+                findings += [finding for d in details[:MAX_FINDINGS] for finding in _finding(d, data, place)]
+            if len(details) > MAX_FINDINGS:
+                return Shape(None, [*findings, Finding("error", place.file, 0, "", *TOO_MANY_ERRORS)])
             data_now, links = _survivors(data_now, details, broken, links)
         else:
             return Shape(topology, findings, frozenset(broken), tuple(links))
@@ -105,7 +107,7 @@ def _booleans(data: MarkedDict, place: Place) -> list[Finding]:
     """Errors for misplaced booleans: pydantic takes true for 1, and few keys are booleans."""
     found: dict[Path, bool] = {}
     walk: list[tuple[Path, Any]] = [((), data)]
-    while walk:
+    while walk and len(found) < MAX_FINDINGS:
         path, value = walk.pop()
         if isinstance(value, MarkedDict):
             walk += [((*path, key), item) for key, item in value.items() if not isinstance(item, str)]

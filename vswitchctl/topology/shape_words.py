@@ -220,11 +220,26 @@ def _not_name(details: ErrorDetails) -> Words:
 
 
 def _too_long(details: ErrorDetails) -> Words:
-    limit = details.get("ctx", {}).get("max_length")
+    limit = details.get("ctx", {}).get("max_length", 0)
     value = details["input"]
     if isinstance(value, str):
         return f"{shown(value)} has {len(value)} characters", f"at most {limit} fit", ()
-    return f"a link has two ends, here are {len(value)}", "write one link for each pair of ends", ()
+    if details["loc"][-1] == "ends":
+        return f"a link has two ends, here are {len(value)}", "write one link for each pair of ends", ()
+    return f"{_count_entries(details)}, and the limit is {limit}", f"remove at least {len(value) - limit}", ()
+
+
+def _too_short(details: ErrorDetails) -> Words:
+    needed = details.get("ctx", {}).get("min_length")
+    example = f", for example {_FORWARD_TO}" if details["loc"][-1] == "to" else ""
+    return f"{_count_entries(details)}, and needs at least {needed}", f"add an entry{example}", ()
+
+
+def _count_entries(details: ErrorDetails) -> str:
+    """Return the start of a message about the length of a list or a mapping: "'options' has 65 entries"."""
+    key = next(step for step in reversed(details["loc"]) if isinstance(step, str))
+    count = details.get("ctx", {}).get("actual_length")
+    return f"{shown(key)} has {count} {'entry' if count == 1 else 'entries'}"
 
 
 def _empty(details: ErrorDetails) -> Words:
@@ -343,6 +358,7 @@ _SPEAKERS: Final[Mapping[str, Callable[[ErrorDetails], Words]]] = {
     "string_pattern_mismatch": _not_name,
     "string_too_long": _too_long,
     "too_long": _too_long,
+    "too_short": _too_short,
     "string_too_short": _empty,
     "bool_type": _not_boolean,
     "int_type": _not_integer,

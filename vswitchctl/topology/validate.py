@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from hashlib import sha256
+from itertools import chain
 from typing import Final
 
 from vswitchctl.memo import Latest
@@ -30,7 +32,7 @@ from vswitchctl.topology.checks import (
 )
 from vswitchctl.topology.checks import names as check_names
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
-from vswitchctl.topology.document import Document, Finding, in_order
+from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
 from vswitchctl.topology.free_addresses import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.shape import Shape, check_shape
@@ -234,8 +236,20 @@ def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator
 
 
 def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
-    for check in checks:
-        yield from check(subject)
+    """Run the checks until they have found MAX_FINDINGS errors. Warnings beyond that number are counted."""
+    counts = Counter[str]()
+    for issue in chain.from_iterable(check(subject) for check in checks):
+        counts[issue.severity] += 1
+        if counts[issue.severity] <= MAX_FINDINGS:
+            yield issue
+        elif issue.severity == "error":
+            yield Issue((), *TOO_MANY_ERRORS)
+            return
+    if counts["warning"] > MAX_FINDINGS:
+        message = (
+            f"the document has {counts['warning']:,} warnings, and the first {MAX_FINDINGS:,} are listed"
+        )
+        yield Issue((), message, "correct these warnings to see the others", "warning")
 
 
 def _without_address(error: NoAddressLeft) -> Issue:

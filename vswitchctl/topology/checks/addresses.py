@@ -11,8 +11,10 @@ from vswitchctl.model.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.mtu import network_mtus
-from vswitchctl.topology.routing import lone_gateways
+from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.routing import lone_gateways, routed_subnets
 from vswitchctl.topology.source import Path
+from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
 
 IPV6_MIN_MTU = 1280
 """RFC 8200 section 5: every link of IPv6 carries 1280 octets."""
@@ -39,9 +41,9 @@ def _addresses(placed: Placed) -> Iterator[tuple[AnyInterface, Path]]:
         yield ipaddress.ip_interface(text), path
 
 
-def _subnets(subject: Subject, placed: Placed) -> tuple[AnyNetwork, ...]:
+def _subnets(subject: Subject, placed: Placed) -> SubnetIndex:
     network = subject.network(placed.interface.network)
-    return tuple(_network(text) for text in network.subnets) if network else ()
+    return index_subnets(network.subnets if network else ())
 
 
 def bond_hint(end: str, other: str) -> str:
@@ -93,9 +95,9 @@ def interface_addresses(subject: Subject) -> Iterator[Issue]:
                 what = "multicast" if ip.is_multicast else "loopback" if ip.is_loopback else "unspecified"
                 yield Issue(path, f"{ip} is no address of a host: it is {what}", "choose a unicast address")
                 continue
-            around = next((subnet for subnet in subnets if ip in subnet), None)
+            around = subnets.find(ip)
             yield from _edge_of_subnet(address, around or address.network, path)
-            if subnets and not ip.is_link_local:
+            if subnets.subnets and not ip.is_link_local:
                 yield from _outside_subnets(subject, placed, address, path, around)
 
 
@@ -182,7 +184,7 @@ def _outside_subnets(
 ) -> Iterator[Issue]:
     """Where a network declares subnets, its interfaces have addresses of them (or link-local ones)."""
     if around is None:
-        listed = ", ".join(str(subnet) for subnet in _subnets(subject, placed))
+        listed = list_some(_subnets(subject, placed).subnets)
         message = f"{address.ip} is outside the subnets of network '{placed.interface.network}'"
         yield Issue(path, message, f"choose an address of {listed}")
         return
@@ -200,13 +202,19 @@ def _outside_subnets(
 def _is_cut_off(subject: Subject, placed: Placed, subnet: AnyNetwork) -> bool:
     """Whether a namespace's /32 or /128 has no other on-link address, in a subnet without a gateway."""
     network = subject.network(placed.interface.network)
-    own = [address for address, _ in _addresses(placed)]
     return (
         isinstance(placed.node, Namespace)
         and network is not None
-        and not any(one.version == subnet.version and one.network.num_addresses > 1 for one in own)
-        and not any(ipaddress.ip_address(text) in subnet for text in network.gateway)
+        and subnet.version not in _on_link_versions(placed.interface.ip)
+        and subnet not in routed_subnets(network)
     )
+
+
+@lru_cache(maxsize=16)
+def _on_link_versions(addresses: tuple[str, ...]) -> frozenset[int]:
+    """Return the IP versions in which an interface has an address that is not a /32 or /128."""
+    parsed = map(ipaddress.ip_interface, addresses)
+    return frozenset(address.version for address in parsed if address.network.num_addresses > 1)
 
 
 def routes(subject: Subject) -> Iterator[Issue]:
@@ -220,6 +228,7 @@ def routes(subject: Subject) -> Iterator[Issue]:
 def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterator[Issue]:
     """gateways: those that are on-link at an interface without being in its subnet."""
     own = [ipaddress.ip_interface(text) for interface in node.interfaces.values() for text in interface.ip]
+    own_addresses, on_link = {address.ip for address in own}, SubnetIndex(address.network for address in own)
     seen: set[str] = set()
     for number, route in enumerate(node.routes):
         path: Path = ("nodes", name, "routes", number)
@@ -240,13 +249,13 @@ def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterato
                 f"{route.via} is IPv{via.version}, and the route to {to} is IPv{to.version}",
                 remedy,
             )
-        elif any(via == address.ip for address in own):
+        elif via in own_addresses:
             yield Issue(
                 (*path, "via"),
                 f"{route.via} is an address of this namespace itself",
                 "name the router's address",
             )
-        elif route.via not in gateways and not any(via in address.network for address in own):
+        elif route.via not in gateways and on_link.find(via) is None:
             yield Issue(
                 (*path, "via"),
                 f"{route.via} is in no subnet of an interface of '{name}'",
@@ -255,9 +264,9 @@ def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterato
 
 
 def _reachable(own: list[AnyInterface], version: int) -> str:
-    reached = [str(address.network) for address in own if address.version == version]
+    reached = [address.network for address in own if address.version == version]
     return (
-        f"choose a router in {', '.join(reached)}"
+        f"choose a router in {list_some(reached)}"
         if reached
         else f"give an interface an IPv{version} address first"
     )

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.model.topology import Interface, Topology, split_end
-from vswitchctl.topology.address_pools import Span, bare
+from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.topology.address_pools import bare
+from vswitchctl.topology.address_spans import Span, SpanSet
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.subnet_index import index_subnets
 
 
 def ranges(subject: Subject) -> Iterator[Issue]:
     """What a network reserves or chooses from is in its subnets."""
     for name, network in subject.topology.networks.items():
-        subnets = [Span.of(text) for text in network.subnets]
         for key, texts in (("range", network.range), ("reserved", network.reserved)):
             for text in texts:
-                if not any(subnet.covers(Span.of(text)) for subnet in subnets):
-                    listed = ", ".join(network.subnets) or "none"
+                if not list(index_subnets(network.subnets).positions(*Span.of(text))):
+                    listed = list_some(network.subnets) or "none"
                     message = f"{text} is in no subnet of network '{name}'"
                     yield Issue(("networks", name, key), message, f"its subnets are: {listed}")
 
@@ -35,6 +37,8 @@ def taken_over(topology: Topology, known: Topology) -> Iterator[Issue]:
     chosen = {
         (one.network, bare(text)): end for end, one in known.endpoints().items() for text in one.chosen or ()
     }
+    networks = topology.networks.items() if chosen else ()
+    reserved = {name: SpanSet(map(Span.of, network.reserved)) for name, network in networks}
     for end, interface in topology.endpoints().items() if chosen else ():
         for text in interface.declared_ip:
             holder = chosen.get((interface.network, bare(text)), end)
@@ -43,15 +47,10 @@ def taken_over(topology: Topology, known: Topology) -> Iterator[Issue]:
                 holder == end
                 or there is None
                 or there.chosen is None
-                or _is_reserved(topology, interface, text)
+                or reserved.get(interface.network, SpanSet(())).overlapping(Span.of(bare(text)))
             ):
                 continue
             node, name = split_end(end)
             message = f"address {bare(text)} was chosen for '{holder}'"
             remedy = f"declare another, or 'reserved' of '{interface.network}' takes it from '{holder}'"
             yield Issue(("nodes", node, "interfaces", name, "ip"), message, remedy)
-
-
-def _is_reserved(topology: Topology, interface: Interface, text: str) -> bool:
-    network = topology.networks.get(interface.network)
-    return network is not None and any(Span.of(one).covers(Span.of(bare(text))) for one in network.reserved)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right, insort
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_network
+from operator import itemgetter
 
 from vswitchctl.model.nat import Forward, Range
 from vswitchctl.model.placement import placement
@@ -17,8 +19,10 @@ from vswitchctl.topology.nat import (
     sharing_routers,
     split_port,
 )
-from vswitchctl.topology.routing import is_routed, uplinks_of
+from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.source import Path, shown
+from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
 
 IPV6_STAYS = "only IPv4 addresses are translated; IPv6 leaves by one of the router's own 'networks'"
 
@@ -59,7 +63,7 @@ def _name_outside(subject: Subject, router: Router) -> str:
 def _outer(subject: Subject, name: str, router: Router, network: Network) -> Iterator[Issue]:
     path: Path = ("routers", name, "outside")
     outside = router.outside
-    joined = next((one for one, other in subject.topology.routers.items() if outside in other.networks), None)
+    joined = router_of(subject.topology).get(outside or "")
     if joined is not None:
         message = f"network '{outside}' is among the 'networks' of router '{joined}'"
         yield Issue(path, message, "an outer network is in 'outside' alone: remove it there")
@@ -80,31 +84,94 @@ def _outer(subject: Subject, name: str, router: Router, network: Network) -> Ite
 def addresses(subject: Subject) -> Iterator[Issue]:
     """An outer address belongs to one router, and to nothing else in the outer network."""
     topology = subject.topology
-    for network, names in sharing_routers(topology).items():
-        taken: list[tuple[Range, str, str]] = []
+    shared = sharing_routers(topology)
+    if not shared:
+        return
+    occupied = _OccupiedAddresses(subject)
+    for network, names in shared.items():
+        # A pool has at most MAX_POOL addresses, so each address can have an entry.
+        owners: dict[int, str] = {}
         for name in names:
-            own: list[tuple[Range, str, str]] = []
-            for addresses, key in outer_ranges(topology.routers[name]):
+            router, keys = topology.routers[name], dict[int, str]()
+            inner = _InnerSubnets(subject, router)
+            for addresses, key in dict.fromkeys(outer_ranges(router)):
                 path: Path = ("routers", name, key)
                 if key == "floating":
                     path = (*path, str(IPv4Address(addresses.first)))
-                yield from _free(subject, network, addresses, path)
-                yield from _outer_ones(subject, topology.routers[name], addresses, path)
-                clash = next((one for one in taken if _meet(one[0], addresses)), None)
-                inside = next((one for one in own if _meet(one[0], addresses)), None)
-                if clash is not None:
-                    message = f"{_text(addresses)} is an address of router '{clash[1]}'"
+                yield from occupied.issues(network, addresses, path)
+                yield from _outer_ones(subject, router, inner, addresses, path)
+                numbers = range(addresses.first, addresses.last + 1)
+                other_router = next(filter(None, map(owners.get, numbers)), None)
+                other_key = next(filter(None, map(keys.get, numbers)), None)
+                if other_router is not None:
+                    message = f"{_text(addresses)} is an address of router '{other_router}'"
                     yield Issue(path, message, "each router has outer addresses of its own")
-                elif inside is not None and "floating" in (key, inside[2]):
-                    message = f"{_text(addresses)} is in '{inside[2]}' of this router, too"
+                elif other_key is not None and "floating" in (key, other_key):
+                    message = f"{_text(addresses)} is in '{other_key}' of this router, too"
                     remedy = "a floating address is one interface's alone: choose another"
                     yield Issue(path, message, remedy)
-                own.append((addresses, name, key))
-            taken += own
+                keys.update(dict.fromkeys(set(numbers).difference(keys), key))
+            owners.update(dict.fromkeys(set(keys).difference(owners), name))
 
 
-def _meet(some: Range, other: Range) -> bool:
-    return some.first <= other.last and other.first <= some.last
+class _OccupiedAddresses:
+    """The IPv4 addresses that NAT cannot use in each outer network."""
+
+    def __init__(self, subject: Subject) -> None:
+        topology = subject.topology
+        self._next_hops = {
+            int(IPv4Address(route.via))
+            for router in topology.routers.values()
+            for route in router.routes
+            if ":" not in route.via
+        }
+        self._endpoints: dict[str, dict[int, str]] = {name: {} for name in sharing_routers(topology)}
+        for (name, address), end in subject.addresses.items():
+            if name in self._endpoints and address.version == 4:
+                self._endpoints[name][int(address)] = end
+        self._edges = {
+            name: {
+                int(edge): subnet
+                for subnet in index_subnets(network.subnets if network is not None else ()).subnets
+                if subnet.version == 4 and subnet.prefixlen < 31
+                for edge in (subnet.network_address, subnet.broadcast_address)
+            }
+            for name in self._endpoints
+            for network in [subject.network(name)]
+        }
+
+    def issues(self, network: str, addresses: Range, path: Path) -> Iterator[Issue]:
+        """Check that no endpoint or next hop has one of the addresses, and that hosts may have them."""
+        numbers = range(addresses.first, addresses.last + 1)
+        endpoints, edges = self._endpoints[network], self._edges[network]
+        for number in filter(endpoints.__contains__, numbers):
+            message = f"{IPv4Address(number)} is the address of '{endpoints[number]}'"
+            yield Issue(path, message, "choose another for one of the two")
+        for number in filter(self._next_hops.__contains__, numbers):
+            message = f"{IPv4Address(number)} is the next hop of a route"
+            yield Issue(path, message, "choose an address that nothing else has")
+        for number in filter(edges.__contains__, numbers):
+            yield Issue(
+                path, f"{IPv4Address(number)} is no address of a host in {edges[number]}", "leave it out"
+            )
+
+
+class _InnerSubnets:
+    """Finds the networks of a router that contain an address."""
+
+    def __init__(self, subject: Subject, router: Router) -> None:
+        networks = ((name, subject.network(name)) for name in dict.fromkeys(router.networks))
+        subnets = [
+            (name, subnet)
+            for name, network in networks
+            if network is not None
+            for subnet in index_subnets(network.subnets).subnets
+        ]
+        self._names = [name for name, _ in subnets]
+        self._index = SubnetIndex(subnet for _, subnet in subnets)
+
+    def networks_with(self, address: int) -> list[str]:
+        return [self._names[position] for position in self._index.positions(4, address, address)]
 
 
 def _text(addresses: Range) -> str:
@@ -112,7 +179,9 @@ def _text(addresses: Range) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
-def _outer_ones(subject: Subject, router: Router, addresses: Range, path: Path) -> Iterator[Issue]:
+def _outer_ones(
+    subject: Subject, router: Router, inner: _InnerSubnets, addresses: Range, path: Path
+) -> Iterator[Issue]:
     """They are addresses of hosts, and not those that are to be translated."""
     first, last = IPv4Address(addresses.first), IPv4Address(addresses.last)
     if any(one.is_multicast or one.is_loopback or one.is_reserved or not int(one) for one in (first, last)):
@@ -123,34 +192,10 @@ def _outer_ones(subject: Subject, router: Router, addresses: Range, path: Path) 
     if path[-2:-1] == ("floating",) and str(first) in outer.gateway:
         message = f"{first} is the gateway of network '{router.outside}', which answers for itself"
         yield Issue(path, message, "choose another, or use 'forwards' for single ports")
-    for name in router.networks:
-        inner = subject.network(name)
-        for text in inner.subnets if inner is not None else ():
-            if first in ip_network(text) and not any(first in ip_network(one) for one in outer.subnets):
-                message = f"{_text(addresses)} is inside, in network '{name}'"
-                yield Issue(path, message, "name what its machines have outside, e.g. 198.51.100.10")
-
-
-def _free(subject: Subject, network: str, addresses: Range, path: Path) -> Iterator[Issue]:
-    """No endpoint or next hop in the outer network has the address, and hosts may have it."""
-    found = subject.network(network)
-    for (there, address), end in subject.addresses.items():
-        if there == network and address.version == 4 and int(address) in addresses:
-            yield Issue(path, f"{address} is the address of '{end}'", "choose another for one of the two")
-    hops = {
-        via
-        for router in subject.topology.routers.values()
-        for via in (route.via for route in router.routes)
-        if ":" not in via and int(IPv4Address(via)) in addresses
-    }
-    for via in sorted(hops):
-        yield Issue(path, f"{via} is the next hop of a route", "choose an address that nothing else has")
-    for text in found.subnets if found is not None else ():
-        subnet = ip_network(text)
-        edges = (subnet.network_address, subnet.broadcast_address)
-        for edge in edges if subnet.version == 4 and subnet.prefixlen < 31 else ():
-            if int(edge) in addresses:
-                yield Issue(path, f"{edge} is no address of a host in {subnet}", "leave it out")
+    if index_subnets(outer.subnets).find(first) is None:
+        for name in inner.networks_with(addresses.first):
+            message = f"{_text(addresses)} is inside, in network '{name}'"
+            yield Issue(path, message, "name what its machines have outside, e.g. 198.51.100.10")
 
 
 def outer_machines(subject: Subject) -> Iterator[Issue]:
@@ -202,7 +247,7 @@ def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator
             return
         if node in topology.nodes and not interface_name:
             message = f"'{node}' has no interface in the networks of this router"
-            yield Issue(path, message, f"they are {', '.join(router.networks)}")
+            yield Issue(path, message, f"they are {list_some(router.networks)}")
             return
         named = (
             end for (at, one), end in subject.addresses.items() if at in router.networks and str(one) == text
@@ -218,7 +263,7 @@ def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator
     elif (interface := topology.interface(ends[0])) is not None:
         if interface.network not in router.networks:
             message = f"'{ends[0]}' is in network '{interface.network}', which this router does not have"
-            yield Issue(path, message, f"its networks are {', '.join(router.networks)}")
+            yield Issue(path, message, f"its networks are {list_some(router.networks)}")
         elif inner_address(topology, ends[0]) is None:
             message = f"'{ends[0]}' has no IPv4 address to translate to"
             yield Issue(path, message, "give it one by 'ip'")
@@ -227,6 +272,7 @@ def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator
 def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
     """Port forwards have an address that is not a floating one, and ports of their own."""
     taken: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
+    valid_targets = set[str]()
     for number, forward in enumerate(router.forwards):
         path: Path = ("routers", name, "forwards", number)
         address = forward_address(router, forward)
@@ -237,22 +283,34 @@ def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
             continue
         first, last = forward.ports
         others = taken.setdefault((address, forward.protocol), [])
-        clash = next((one for one in others if first <= one[1] and one[0] <= last), None)
-        if clash is not None:
+        # The ranges in `others` are sorted and disjoint, so only the last one that starts early can overlap.
+        position = bisect_right(others, last, key=itemgetter(0))
+        clash = others[position - 1] if position else None
+        if clash is not None and first <= clash[1]:
             message = (
                 f"port {forward.port} of {IPv4Address(address)} is forwarded by entry {clash[2] + 1} already"
             )
             yield Issue((*path, "port"), message, "choose another port, address or protocol")
-        others.append((first, last, number))
-        yield from _receivers(subject, router, forward, path)
+        else:
+            insort(others, (first, last, number))
+        yield from _receivers(subject, router, forward, path, valid_targets)
 
 
-def _receivers(subject: Subject, router: Router, forward: Forward, path: Path) -> Iterator[Issue]:
+def _receivers(
+    subject: Subject, router: Router, forward: Forward, path: Path, valid_targets: set[str]
+) -> Iterator[Issue]:
+    """Check the targets of a forward. `valid_targets` collects the endpoints that need no second check."""
+    first, last = forward.ports
     for at, text in enumerate(forward.to):
+        if text in valid_targets:
+            continue
         where: Path = (*path, "to", *([at] if len(forward.to) > 1 else []))
         end, port = split_port(subject.topology, text)
-        yield from _target(subject, router, end, where)
-        first, last = forward.ports
+        if end not in valid_targets:
+            issues = list(_target(subject, router, end, where))
+            yield from issues
+            if not issues:
+                valid_targets.add(end)
         if port > 65535:
             yield Issue(where, f"{port} is no port", "ports are 1 to 65535")
         elif port and first != last:

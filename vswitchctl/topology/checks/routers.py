@@ -9,9 +9,10 @@ from itertools import islice
 from vswitchctl.model.topology import Bridge, Network, Router, RouterRoute
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.graph import joins_by_linux_bridges
-from vswitchctl.topology.nearest import MOST_LISTED
+from vswitchctl.topology.nearest import MOST_LISTED, list_some
 from vswitchctl.topology.routing import AnyNetwork, RoutedSubnets, routed_subnets
 from vswitchctl.topology.source import Path
+from vswitchctl.topology.subnet_index import index_subnets
 
 HOLDS = (
     "a next hop is the 'ip' or 'allowed' address of an endpoint, or behind the network's only uplink or LAN"
@@ -38,10 +39,9 @@ def gateways(subject: Subject) -> Iterator[Issue]:
 
 def _in_subnet(network: Network, text: str, path: Path, seen: dict[AnyNetwork, str]) -> Iterator[Issue]:
     address = ip_address(text)
-    subnets = [ip_network(subnet) for subnet in network.subnets]
-    around = next((subnet for subnet in subnets if address in subnet), None)
+    around = index_subnets(network.subnets).find(address)
     if around is None:
-        listed = ", ".join(map(str, subnets))
+        listed = list_some(network.subnets)
         remedy = f"choose an address of {listed}" if listed else f"declare its subnet, e.g. {_around(text)}"
         yield Issue(path, f"{text} is in no subnet of this network", remedy)
         return

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from vswitchctl.topology.document import Finding
+from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.foreign_attributes import or_import
 from vswitchctl.topology.nearest import nearest
 from vswitchctl.topology.shape_words import NODES
@@ -22,20 +23,27 @@ COUNTED_ID: Final = re.compile(r"n?\d+(::n\d+)*")
 """An id that a program assigned itself: n0 and n0::n1 of yEd, 0 of networkx and others."""
 
 
-def apply_defaults(graph: AttributedGraph) -> None:
-    """Defaults of a GraphML file, which networkx keeps in the graph (readwrite/graphml.py: make_graph)."""
-    for key, parts in (
-        ("node_default", list(graph.vertices.values())),
-        ("edge_default", [edge.attributes for edge in graph.edges]),
-    ):
-        defaults = graph.attributes.get(key)
-        if not isinstance(defaults, MarkedDict):
-            continue
-        for attributes in parts:
+def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
+    """Apply the defaults of a GraphML file, which networkx keeps in the graph (readwrite/graphml.py).
+
+    Return False, and add an error to the source, if the defaults expand beyond a limit.
+    """
+    receivers = {
+        "node_default": list(graph.vertices.values()),
+        "edge_default": [edge.attributes for edge in graph.edges],
+    }
+    declared = {key: value for key in receivers if isinstance(value := graph.attributes.get(key), MarkedDict)}
+    error = defaults_error(*((defaults, len(receivers[key])) for key, defaults in declared.items()))
+    if error is not None:
+        source.error(next(iter(declared.values())).place.line, (), *error)
+        return False
+    for key, defaults in declared.items():
+        for attributes in receivers[key]:
             for name, value in defaults.items():
                 if name not in attributes:
                     attributes.put(name, value, defaults.places[name])
         graph.attributes = graph.attributes.without(key)
+    return True
 
 
 def is_foreign(graph: AttributedGraph, source: Source) -> bool:

@@ -99,8 +99,7 @@ def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:
 
     None, with a finding, where the graph is of another program and describes no topology.
     """
-    apply_defaults(graph)
-    if is_foreign(graph, source):
+    if not apply_defaults(graph, source) or is_foreign(graph, source):
         return None
     unknown = UnknownAttributes()
     data = MarkedDict(graph.attributes.place)

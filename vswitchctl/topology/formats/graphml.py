@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Final
 
+from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, Hyperedge, Written, topology_data
 from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.source import MarkedDict, Place, Source, shown
@@ -45,6 +47,7 @@ class _Reader(XmlReader):
         self.booleans: set[str] = set()
         self.defaults: dict[tuple[str, str], str] = {}
         self.open: list[_Part] = []
+        self.closed: dict[str, list[MarkedDict]] = {}
         self.graph: AttributedGraph | None = None
         self.data_key: tuple[str, str] | None = None
         self.began = 0
@@ -134,10 +137,7 @@ class _Reader(XmlReader):
         if part.label and "label" not in attributes:
             attributes.put("label", part.label, attributes.place)
         said = "kind" in attributes
-        for (kind, identifier), value in self.defaults.items():
-            key = self.keys.get(identifier)
-            if key is not None and kind in (part.element, "all") and key not in attributes:
-                attributes.put(key, self._value(identifier, value), attributes.place)
+        self.closed.setdefault(part.element, []).append(attributes)
         if part.element == "edge":
             ends, ports = (
                 (part.xml.get(f"source{of}", ""), part.xml.get(f"target{of}", "")) for of in ("", "port")
@@ -149,6 +149,26 @@ class _Reader(XmlReader):
             self.graph.boxes[part.xml.get("id", "")] = attributes
         elif part.element == "node":
             self._node(self.graph.vertices, part.xml.get("id", ""), attributes)
+
+    def apply_defaults(self) -> bool:
+        """Give each element the default attributes that it lacks. Return False if they exceed a limit."""
+        uses = [(self._defaults_of(element), parts) for element, parts in self.closed.items()]
+        error = defaults_error(*((defaults, len(parts)) for defaults, parts in uses))
+        if error is not None:
+            self.source.error(0, (), *error)
+            return False
+        for defaults, parts in uses:
+            for attributes, (key, value) in product(parts, defaults.items()):
+                if key not in attributes:
+                    attributes.put(key, value, attributes.place)
+        return True
+
+    def _defaults_of(self, element: str) -> dict[str, str | bool]:
+        defaults: dict[str, str | bool] = {}
+        for (kind, identifier), text in self.defaults.items():
+            if identifier in self.keys and kind in (element, "all"):
+                defaults.setdefault(self.keys[identifier], self._value(identifier, text))
+        return defaults
 
     def _node(self, vertices: MarkedDict, identifier: str, attributes: MarkedDict) -> None:
         place = attributes.place
@@ -162,7 +182,7 @@ class _Reader(XmlReader):
 def parse_graphml(text: str, source: Source) -> AttributedGraph | None:
     """The graph in a GraphML text. None, with a finding, where there is none."""
     reader = _Reader(source)
-    if not reader.read(text):
+    if not reader.read(text) or not reader.apply_defaults():
         return None
     if reader.graph is None:
         source.error(0, (), "no <graph> in the document", "a GraphML document holds one '<graph>'")

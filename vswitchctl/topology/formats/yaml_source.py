@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import yaml
 
+from vswitchctl.topology.formats.expansion import MAX_REPEATED_BYTES, text_bytes, too_much_repeated
 from vswitchctl.topology.shape import BOOLEAN_KEYS
 from vswitchctl.topology.source import (
     MAX_DEPTH,
@@ -95,11 +96,15 @@ _DROPPED: Final = object()
 
 @dataclass(slots=True)
 class _Frame:
-    """A collection under construction. size: values in it, aliases expanded. height: levels below it."""
+    """A collection under construction. size: values in it, aliases expanded. height: levels below it.
+
+    `bytes_before` is the composer's `anchored_bytes` at the start of the collection.
+    """
 
     container: MarkedDict | MarkedList
     path: Path
     anchor: str | None = None
+    bytes_before: int = 0
     key: Any = _NO_KEY
     key_place: Place | None = None
     merges: list[Any] = field(default_factory=list)
@@ -112,6 +117,7 @@ class _Anchored:
     value: Any
     size: int
     height: int
+    text_bytes: int
 
 
 class _Composer:
@@ -122,7 +128,10 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
+        self.anchor_depth = 0  # `open_anchors` cannot tell this, because nested anchors may share a name.
         self.count = 0
+        self.anchored_bytes = 0  # Only the text inside anchors is measured, because only it can be repeated.
+        self.repeated_bytes = 0
         self.documents = 0
         self.place = source.place
         self._composing: dict[type[yaml.Event], Callable[[Any], None]] = {
@@ -175,7 +184,8 @@ class _Composer:
         container = MarkedDict(self.place) if mapping else MarkedList(self.place)
         if event.anchor:
             self.open_anchors.add(event.anchor)
-        self.stack.append(_Frame(container, self._path(), event.anchor))
+            self.anchor_depth += 1
+        self.stack.append(_Frame(container, self._path(), event.anchor, self.anchored_bytes))
 
     def _end(self, _: yaml.Event) -> None:
         frame = self.stack.pop()
@@ -183,7 +193,9 @@ class _Composer:
             self._merge(frame.container, frame)
         if frame.anchor:
             self.open_anchors.discard(frame.anchor)
-            self.anchors[frame.anchor] = _Anchored(frame.container, frame.size, frame.height)
+            self.anchor_depth -= 1
+            size_in_bytes = self.anchored_bytes - frame.bytes_before
+            self.anchors[frame.anchor] = _Anchored(frame.container, frame.size, frame.height, size_in_bytes)
         self._value(frame.container, frame.size, frame.height, frame.container.place)
 
     def _alias(self, event: yaml.AliasEvent) -> None:
@@ -200,6 +212,10 @@ class _Composer:
         if len(self.stack) + anchored.height > MAX_DEPTH:
             self._stop(f"aliases nest more than {MAX_DEPTH} levels deep", "a topology needs 7")
         self._counted(anchored.size)
+        self.anchored_bytes += anchored.text_bytes
+        self.repeated_bytes += anchored.text_bytes
+        if self.repeated_bytes > MAX_REPEATED_BYTES:
+            self._stop(too_much_repeated("aliases"), "use fewer aliases ('*name'), or repeat shorter texts")
         self._value(anchored.value, anchored.size, anchored.height, self.place)
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
@@ -207,8 +223,11 @@ class _Composer:
         frame = self.stack[-1] if self.stack else None
         is_key = frame is not None and frame.key is _NO_KEY and isinstance(frame.container, MarkedDict)
         value = self._key_text(event) if is_key else self._resolve(event)
-        if event.anchor:
-            self.anchors[event.anchor] = _Anchored(value, 1, 0)
+        if event.anchor or self.anchor_depth:
+            size_in_bytes = text_bytes(event.value)
+            self.anchored_bytes += size_in_bytes
+            if event.anchor:
+                self.anchors[event.anchor] = _Anchored(value, 1, 0, size_in_bytes)
         self._value(value, 1, 0, self.place)
 
     def _key_text(self, event: yaml.ScalarEvent) -> Any:

@@ -50,7 +50,8 @@ def _kind(settings: MarkedDict, lab: MarkedDict) -> str:
     groups, defaults = lab.get("groups"), lab.get("defaults")
     group = groups.get(str(settings.get("group"))) if isinstance(groups, MarkedDict) else None
     parts = (part for part in (settings, group, defaults) if isinstance(part, MarkedDict))
-    return str(next((part["kind"] for part in parts if "kind" in part), ""))
+    kind = next((part["kind"] for part in parts if "kind" in part), "")
+    return kind if isinstance(kind, str) else ""
 
 
 def _ends(link: Any) -> Iterator[tuple[str, str]]:

@@ -38,7 +38,7 @@ def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Import
     """The topology of a graph of any program. name: of the topology; tenant: of its hosts."""
     source, notes = Source(place_of_file(path)), Notes()
     graph = read_graph(path, source, notes)
-    if graph is not None:
+    if graph is not None and apply_defaults(graph, source):
         own = convert(graph, tenant, notes)
         graph.attributes = _about(graph.attributes, own, name, notes)
         source.data = topology_data(graph, source)
@@ -47,7 +47,6 @@ def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Import
 
 def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
     """Reduce a graph to vswitchctl's attributes. Returns whether it had some of them before."""
-    apply_defaults(graph)
     plain_edges(graph, notes)
     own = {identifier for identifier, attributes in graph.vertices.items() if is_own(attributes)}
     graph.edges = link_attributes(graph.edges, bool(own), notes)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from fnmatch import fnmatchcase
+from collections.abc import Collection, Iterator
+from fnmatch import filter as matching_names
 from typing import Any, Final
 
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK
@@ -24,9 +24,10 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
     if isinstance(data.get("name"), str):
         graph.attributes.put("name", data["name"], data.places["name"])
     nodes = dict(_nodes(data))
+    groups = _groups_by_node(data, nodes)
     for name, (settings, place) in nodes.items():
         node = MarkedDict(place)
-        node.put("kind", "namespace" if _is_host(name, settings, data) else "bridge", place)
+        node.put("kind", "namespace" if _is_host([settings, *groups[name]], data) else "bridge", place)
         node.put("name", name, place)
         graph.vertices.put(name, node, place)
         for key in settings:
@@ -44,7 +45,7 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
                 attributes.put(key, value, place)
         graph.hyperedges.append(Hyperedge(tuple((end, "") for end in ends), attributes))
         for key in link if isinstance(link, MarkedDict) else ():
-            if key not in (*nodes, "interfaces", "name", "ospf.cost", "vlan.access"):
+            if key not in nodes and key not in ("interfaces", "name", "ospf.cost", "vlan.access"):
                 notes.attribute(key)
     return graph
 
@@ -89,15 +90,25 @@ def _members(group: Any) -> list[str]:
     return [str(member) for member in members] if isinstance(members, MarkedList) else []
 
 
-def _is_host(name: str, settings: MarkedDict, data: MarkedDict) -> bool:
-    """Whether a node is a host: by its role or that of a group that it is in, else by its device."""
+def _groups_by_node(data: MarkedDict, names: Collection[str]) -> dict[str, list[MarkedDict]]:
+    """Return the groups that each node is a member of, by its name or by a wildcard pattern."""
+    memberships: dict[str, list[MarkedDict]] = {name: [] for name in names}
     groups = data.get("groups")
-    found = [settings]
     for group in groups.values() if isinstance(groups, MarkedDict) else ():
-        if isinstance(group, MarkedDict) and any(fnmatchcase(name, member) for member in _members(group)):
-            found.append(group)
-    role = next((part["role"] for part in found if "role" in part), None)
-    device = next((part["device"] for part in found if "device" in part), deep(data, "defaults.device"))
+        if not isinstance(group, MarkedDict) or not ("role" in group or "device" in group):
+            continue
+        members = set(_members(group))
+        patterns = {member for member in members if not set(member).isdisjoint("*?[")}
+        members = (members - patterns).union(*(matching_names(names, pattern) for pattern in patterns))
+        for name in members & memberships.keys():
+            memberships[name].append(group)
+    return memberships
+
+
+def _is_host(settings: list[MarkedDict], data: MarkedDict) -> bool:
+    """Check whether a node is a host, from its settings and its groups. A role overrides a device."""
+    role = next((part["role"] for part in settings if "role" in part), None)
+    device = next((part["device"] for part in settings if "device" in part), deep(data, "defaults.device"))
     return role == "host" if role is not None else device in _HOST_DEVICES
 
 

@@ -1,0 +1,97 @@
+"""Ranges of IP addresses as numbers, and searches in many such ranges. Pure."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from ipaddress import ip_network
+from itertools import accumulate
+from typing import NamedTuple
+
+from vswitchctl.model.address_ranges import bounds
+
+
+class Span(NamedTuple):
+    """Consecutive addresses of an IP version, as numbers."""
+
+    version: int
+    first: int
+    last: int
+
+    @staticmethod
+    def of(text: str) -> Span:
+        """Of a range, an address or a subnet as the model has them."""
+        return _span(text)
+
+    def covers(self, other: Span) -> bool:
+        return self.version == other.version and self.first <= other.first and other.last <= self.last
+
+
+@lru_cache(maxsize=4096)
+def _span(text: str) -> Span:
+    if "/" in text:
+        subnet = ip_network(text, strict=False)
+        return Span(subnet.version, int(subnet.network_address), int(subnet.broadcast_address))
+    first, last = bounds(text)
+    return Span(first.version, int(first), int(last))
+
+
+class SpanSet:
+    """The union of any number of spans."""
+
+    def __init__(self, spans: Iterable[Span]) -> None:
+        self.spans: list[Span] = []
+        for span in sorted(spans):
+            previous = self.spans[-1] if self.spans else None
+            if previous is not None and previous.version == span.version and span.first <= previous.last + 1:
+                self.spans[-1] = previous._replace(last=max(previous.last, span.last))
+            else:
+                self.spans.append(span)
+
+    def overlapping(self, span: Span) -> list[Span]:
+        """Return the parts of the union that share an address with the span, in ascending order."""
+        start = bisect_left(self.spans, (span.version, span.first), key=lambda one: (one.version, one.last))
+        stop = bisect_right(self.spans, (span.version, span.last), key=lambda one: (one.version, one.first))
+        return self.spans[start:stop]
+
+
+def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
+    """Return the addresses that are in a span and in no hole, in ascending order and each address once."""
+    remaining, all_holes = list[Span](), SpanSet(holes)
+    for span in SpanSet(spans).spans:
+        first = span.first
+        for hole in all_holes.overlapping(span):
+            if first < hole.first:
+                remaining.append(Span(span.version, first, hole.first - 1))
+            first = hole.last + 1
+        if first <= span.last:
+            remaining.append(Span(span.version, first, span.last))
+    return remaining
+
+
+class AddressSequence:
+    """The addresses of sorted, disjoint spans, without some single addresses, numbered from 0.
+
+    The sorted list `skipped` is only searched and never copied, so all networks can share one long list.
+    """
+
+    def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:
+        self._spans, self._skipped = spans, skipped
+        sizes = (span.last - span.first + 1 - len(self._skipped_in(span)) for span in spans)
+        self._starts = list(accumulate(sizes, initial=0))
+        self.size = self._starts[-1]
+
+    def _skipped_in(self, span: Span) -> range:
+        """Return the indexes of the skipped addresses that are in the span."""
+        return range(bisect_left(self._skipped, span.first), bisect_right(self._skipped, span.last))
+
+    def __getitem__(self, position: int) -> int:
+        number = bisect_right(self._starts, position) - 1
+        span, offset = self._spans[number], position - self._starts[number]
+        indexes = self._skipped_in(span)
+
+        def count_free_below(index: int) -> int:
+            return self._skipped[index] - span.first - (index - indexes.start)
+
+        return span.first + offset + bisect_right(indexes, offset, key=count_free_below)

@@ -1,0 +1,42 @@
+"""Limits how much a small file can grow when its aliases or default attributes are expanded."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from vswitchctl.topology.source import MAX_BYTES, MAX_NODES
+
+MAX_REPEATED_BYTES = MAX_BYTES
+"""Maximum size of all the text that aliases or defaults repeat. A file could not hold more text either."""
+
+
+def text_bytes(text: str) -> int:
+    """Return the size of a text in the JSON of an API reply, where a control character needs six bytes."""
+    return len(json.dumps(text, ensure_ascii=False).encode(errors="replace")) - len('""')
+
+
+def too_much_repeated(repeater: str) -> str:
+    """Return the error message for a file that exceeds MAX_REPEATED_BYTES."""
+    return f"the {repeater} repeat more than {MAX_REPEATED_BYTES // 2**20} MiB of text, which is the limit"
+
+
+def defaults_error(*uses: tuple[Mapping[str, Any], int]) -> tuple[str, str] | None:
+    """Return a message and a remedy if the default attributes of a graph expand beyond a limit.
+
+    Each argument pairs a set of defaults with the number of nodes or edges that receive them.
+    """
+    values = size = 0
+    for defaults, receivers in uses:
+        for key, value in defaults.items():
+            text = value if isinstance(value, str) else json.dumps(value, default=str)
+            # An attribute may be a list in a text, or JSON. A comma, colon or bracket starts a further value.
+            values += receivers * (1 + sum(map(text.count, ",:[")))
+            size += receivers * (text_bytes(key) + text_bytes(text))
+    remedy = "remove the defaults, and set the attributes only on the nodes and edges that need them"
+    if size > MAX_REPEATED_BYTES:
+        return too_much_repeated("default attributes"), remedy
+    if values > MAX_NODES:
+        return f"the default attributes repeat more than {MAX_NODES:,} values, which is the limit", remedy
+    return None
