@@ -7,6 +7,8 @@ import logging
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, Literal
 
+from vswitchctl.control_characters import escape_line
+
 if TYPE_CHECKING:
     from vswitchctl.model.state import Owner
 
@@ -14,6 +16,17 @@ ABOUT: Final = ("topology", "entity", "bridge", "operation")
 """Keys of `extra=` that name what a record is about."""
 
 TEXT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+
+
+class TextLines(logging.Formatter):
+    """Writes each message as one line without control characters, and indents a traceback below it."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:
+        return escape_line(super().formatMessage(record))
+
+    def format(self, record: logging.LogRecord) -> str:
+        # The text of an exception may contain a newline. The indentation keeps it from forging a record.
+        return "\n  ".join(map(escape_line, super().format(record).split("\n")))
 
 
 class JsonLines(logging.Formatter):
@@ -30,7 +43,7 @@ class JsonLines(logging.Formatter):
         }
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False, default=str)
+        return escape_line(json.dumps(line, ensure_ascii=False, default=str))
 
 
 def about(owner: Owner) -> dict[str, str]:
@@ -41,5 +54,5 @@ def about(owner: Owner) -> dict[str, str]:
 def set_up(level: str, form: Literal["text", "json"]) -> None:
     """Send the log to standard error."""
     handler = logging.StreamHandler()
-    handler.setFormatter(JsonLines() if form == "json" else logging.Formatter(TEXT))
+    handler.setFormatter(JsonLines() if form == "json" else TextLines(TEXT))
     logging.basicConfig(level=level, handlers=[handler])

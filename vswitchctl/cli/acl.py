@@ -11,7 +11,7 @@ from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.later import import_when_used
-from vswitchctl.cli.common.output import print_json, print_text
+from vswitchctl.cli.common.output import print_document, print_json
 
 Section = Literal["acls", "groups"]
 
@@ -68,7 +68,7 @@ def show(
     if json:
         print_json({name: found})
     else:
-        print_text(yaml.safe_dump(found, sort_keys=False, default_flow_style=None).rstrip())
+        print_document(yaml.safe_dump(found, sort_keys=False, default_flow_style=None).rstrip())
 
 
 def put(

@@ -11,7 +11,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.document import plan_file
-from vswitchctl.cli.common.output import console, error_line, is_plain, print_json, print_text
+from vswitchctl.cli.common.output import ask_yes_or_no, console, error_line, is_plain, print_json, print_text
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.errors import RetryableError, UserError
@@ -94,7 +94,7 @@ def confirm(plan: PlanView, question: str, yes: bool, json: bool) -> None:
         return
     if not sys.stdin.isatty():
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
-    if not typer.confirm(question, err=True):
+    if not ask_yes_or_no(question):
         raise UserError("nothing was changed")
 
 

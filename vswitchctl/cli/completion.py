@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from vswitchctl.cli.common.output import print_text
+from vswitchctl.cli.common.output import print_document
 
 VARIABLE = "_VSWITCHCTL_COMPLETE"
 """Environment variable with which the script calls this program, named as by Typer."""
@@ -42,7 +42,7 @@ def completion(ctx: typer.Context, shell: Annotated[Shell, typer.Argument(help="
     In bash: source <(vswitchctl completion bash), in ~/.bashrc for always.
     """
     if shell is Shell.BASH:
-        print_text(BASH)
+        print_document(BASH)
         return
     from typer.completion import shell_complete
 

@@ -8,7 +8,14 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, YesOption
-from vswitchctl.cli.common.output import print_json, print_table, print_text, print_views, warning_line
+from vswitchctl.cli.common.output import (
+    ask_yes_or_no,
+    print_json,
+    print_table,
+    print_text,
+    print_views,
+    warning_line,
+)
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
@@ -60,7 +67,7 @@ def conns(
             if json:
                 raise UserError("--json does not ask", "add --yes")
             print_table(COLUMNS, map(_row, views))
-            if not views or not typer.confirm(f"End {_many(len(views))}?", err=True):
+            if not views or not ask_yes_or_no(f"End {_many(len(views))}?"):
                 return
         done = client.one("DELETE", "/connections", FlushView, **query)
     if json:

@@ -9,7 +9,7 @@ import typer
 
 from vswitchctl.cli.common.context import FileArgument, OutOption
 from vswitchctl.cli.common.document import read_document
-from vswitchctl.cli.common.output import print_text
+from vswitchctl.cli.common.output import print_document
 
 
 class Format(StrEnum):
@@ -35,6 +35,6 @@ def convert(
     }
     text = dumps[to](read_document(file).topology)
     if output is None:
-        print_text(text)
+        print_document(text, markup=to is Format.GRAPHML)
     else:
         output.write_text(text, encoding="utf-8")

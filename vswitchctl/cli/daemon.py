@@ -13,7 +13,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.later import import_when_used
-from vswitchctl.cli.common.output import print_json
+from vswitchctl.cli.common.output import print_json, print_lines
 from vswitchctl.errors import UserError
 
 
@@ -99,7 +99,7 @@ def down(
 def _report(work: Callable[[Callable[[str], None]], None], json: bool) -> None:
     """Print each step as it begins, or all of them in one document."""
     steps: list[str] = []
-    work(steps.append if json else typer.echo)
+    work(steps.append if json else lambda step: print_lines([step]))
     if json:
         print_json({"steps": steps})
 

@@ -12,6 +12,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, YesOption
 from vswitchctl.cli.common.output import (
+    ask_yes_or_no,
     error_line,
     note_line,
     print_json,
@@ -100,7 +101,7 @@ def _confirm_losses(cluster: Cluster, members: list[str]) -> None:
     said = f"the cluster lacks topologies of this host, which would be removed here: {', '.join(lost)}"
     if not sys.stdin.isatty():
         raise UserError(said, "apply their files there first, or add --yes")
-    typer.confirm(f"{said}. Go on?", abort=True, err=True)
+    ask_yes_or_no(f"{said}. Go on?", abort=True)
 
 
 @group.command()
@@ -189,7 +190,7 @@ def restore(
 ) -> None:
     """Replace all that the database has by a backup. Every host is then made to match it."""
     if not yes and not json:
-        typer.confirm(f"Replace every topology, token and history by those of {file}?", abort=True)
+        ask_yes_or_no(f"Replace every topology, token and history by those of {file}?", err=False, abort=True)
     kept = _upkeep(ctx).restore(file)
     _say(json, {"file": file, "before": kept}, f"the database is as {file} has it", kept)
 

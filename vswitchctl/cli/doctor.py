@@ -8,10 +8,12 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_text, print_views
+from vswitchctl.cli.common.output import cell_of_lines, print_json, print_text, print_views
 from vswitchctl.errors import Unreachable
 
 if TYPE_CHECKING:
+    from rich.console import RenderableType
+
     from vswitchctl.model.doctor_views import FindingView
 
 COLUMNS = ("", "AREA", "CHECK", "FOUND")
@@ -51,12 +53,12 @@ def _findings(ctx: typer.Context) -> tuple[FindingView, ...]:
         return diagnose_alone(context.settings(ctx), error.message)
 
 
-def _row(view: FindingView) -> tuple[str, ...]:
+def _row(view: FindingView) -> tuple[RenderableType, ...]:
     entity = f"{view.topology}/{view.entity}" if view.entity else ""
     where = " ".join(filter(None, (entity, f"({view.source})" if view.source else "")))
     lines = [f"{view.found}" + (f": {where}" if where else "")]
     lines += [f"→ {view.remedy}"] if view.remedy else []
-    return view.level, view.area, view.check, "\n".join(lines)
+    return view.level, view.area, view.check, cell_of_lines(lines)
 
 
 def _summary(views: tuple[FindingView, ...]) -> str:

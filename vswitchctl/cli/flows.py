@@ -11,7 +11,15 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import console, print_json, print_table, print_text, print_views
+from vswitchctl.cli.common.output import (
+    console,
+    print_document,
+    print_json,
+    print_lines,
+    print_table,
+    print_text,
+    print_views,
+)
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
@@ -96,7 +104,7 @@ def flows(
         raise UserError("--format ofctl is text, and --json is not", "leave one out")
     with context.client(ctx) as client:
         if form is Form.OFCTL:
-            print_text(client.send("GET", "/flows", None, {**query, "format": "ofctl"}).text)
+            print_document(client.send("GET", "/flows", None, {**query, "format": "ofctl"}).text)
             return
         views = client.list("/flows", FlowView, **query)
     if json:
@@ -145,7 +153,7 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
             print_table(_COLUMNS, map(_row, members))
         else:
             # Rich takes 0.2 ms a line; a bridge may have 100,000 flows.
-            print_text("\n".join((title, *_lines(members))))
+            print_lines((title, *_lines(members)))
 
 
 def _lines(views: Iterable[FlowView]) -> Iterator[str]:

@@ -12,7 +12,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.document import read_document
-from vswitchctl.cli.common.output import console
+from vswitchctl.cli.common.output import console, print_document, write_binary
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
@@ -63,8 +63,10 @@ def graph(
     data = _render(topology, statuses, chosen)
     if output is not None:
         output.write_bytes(data)
+    elif chosen is Picture.PNG:
+        write_binary(data)
     else:
-        sys.stdout.buffer.write(data)
+        print_document(data.decode(), markup=chosen is not Picture.JSON)
 
 
 def _by_suffix(output: Path | None) -> Picture:

@@ -9,7 +9,7 @@ import typer
 from vswitchctl.cli.apply import TIMEOUT, confirm, finish
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption, YesOption
-from vswitchctl.cli.common.output import print_json, print_table, print_text
+from vswitchctl.cli.common.output import print_document, print_json, print_table
 from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ def history(
                 return
             from vswitchctl.topology.formats.networkx_io import dump_yaml
 
-            print_text(dump_yaml(document.topology))
+            print_document(dump_yaml(document.topology))
             return
         else:
             views = client.history(name)

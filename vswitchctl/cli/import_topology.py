@@ -10,7 +10,7 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, OutOption
-from vswitchctl.cli.common.output import note_line, print_findings, print_text
+from vswitchctl.cli.common.output import note_line, print_document, print_findings
 from vswitchctl.errors import UserError, VswitchctlError
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def register(app: typer.Typer) -> None:
 @import_app.callback(invoke_without_command=True)
 def choose(ctx: typer.Context) -> None:
     if ctx.invoked_subcommand is None:
-        typer.echo(ctx.get_help())
+        print_document(ctx.get_help())
 
 
 @import_app.command("libvirt")
@@ -143,6 +143,6 @@ def _write(topology: Topology, output: Path | None, json: bool) -> None:
 
     text = (dump_json if json else dump_yaml)(topology)
     if output is None:
-        print_text(text)
+        print_document(text)
     else:
         output.write_text(text, encoding="utf-8")

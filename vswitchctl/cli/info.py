@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_text
+from vswitchctl.cli.common.output import print_document, print_json, print_text
 
 
 def version(json: JsonOption = False) -> None:
@@ -20,4 +20,4 @@ def schema() -> None:
     """Print the JSON Schema of topology files, for editors."""
     from vswitchctl.topology.schema import json_schema_text
 
-    print_text(json_schema_text())
+    print_document(json_schema_text())

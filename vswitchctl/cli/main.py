@@ -85,7 +85,9 @@ def options(
         print_version()
         raise typer.Exit
     if ctx.invoked_subcommand is None:
-        typer.echo(ctx.get_help())
+        from vswitchctl.cli.common.output import print_document
+
+        print_document(ctx.get_help())
 
 
 def main() -> None:

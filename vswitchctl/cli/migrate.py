@@ -160,9 +160,9 @@ def _bars() -> Progress:
 
     terminal = console(err=True)
     columns = (
-        TextColumn("{task.description}"),
+        TextColumn("{task.description}", markup=False),
         BarColumn(),
-        TextColumn("{task.fields[said]}"),
+        TextColumn("{task.fields[said]}", markup=False),
         TimeElapsedColumn(),
     )
     return Progress(*columns, console=terminal, transient=True, disable=not terminal.is_terminal)

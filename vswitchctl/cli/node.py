@@ -11,7 +11,7 @@ from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.later import import_when_used
-from vswitchctl.cli.common.output import console, print_json, print_text
+from vswitchctl.cli.common.output import console, print_document, print_json, print_text
 from vswitchctl.cli.plan import CHANGES, print_plan
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def show(
         print_json(found)
     else:
         whole = {"nodes": {name: found["node"]}, "links": found.get("links", [])}
-        print_text(yaml.safe_dump(whole, sort_keys=False, default_flow_style=None).rstrip())
+        print_document(yaml.safe_dump(whole, sort_keys=False, default_flow_style=None).rstrip())
         for interface, addresses in found.get("addresses", {}).items():
             print_text(f"# {interface}: {', '.join(addresses)}")
 

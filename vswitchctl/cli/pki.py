@@ -11,7 +11,14 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_table, print_text, warning_line
+from vswitchctl.cli.common.output import (
+    print_json,
+    print_lines,
+    print_table,
+    print_text,
+    warning_line,
+    write_binary,
+)
 from vswitchctl.errors import Conflict, UserError
 
 if TYPE_CHECKING:
@@ -44,7 +51,7 @@ def init(ctx: typer.Context, days: DaysOption = 3650, json: JsonOption = False) 
     if json:
         print_json({"ca": str(pki.ca), "key": str(pki.ca_key), "expires": expires})
         return
-    print_text(f"authority    {pki.ca}, until {expires:%Y-%m-%d}\nits key      {pki.ca_key}")
+    print_lines((f"authority    {pki.ca}, until {expires:%Y-%m-%d}", f"its key      {pki.ca_key}"))
 
 
 @group.command()
@@ -142,7 +149,7 @@ def _hand_over(issued: Issued, target: Path) -> None:
     from vswitchctl.pki.private_file import write_private
 
     if target == STDOUT:
-        sys.stdout.buffer.write(archive(issued))
+        write_binary(archive(issued))
     elif target.suffix == ".tar":
         write_private(target, archive(issued))
     else:

@@ -11,7 +11,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import FileArgument, JsonOption
 from vswitchctl.cli.common.document import plan_file
-from vswitchctl.cli.common.output import console, is_plain, print_json, print_text
+from vswitchctl.cli.common.output import console, is_plain, print_json, print_lines, print_text
 from vswitchctl.cli.impact_text import impact_lines
 
 if TYPE_CHECKING:
@@ -60,11 +60,10 @@ def show_plan(view: PlanView, *, err: bool = False) -> None:
     """As `print_plan`, on standard output or error."""
     stream = sys.stderr if err else sys.stdout
     lines = ["".join(text for text, _ in line) for line in _lines(view)]
-    if view.changes or not is_plain(stream) or not all(map(str.isprintable, lines)):
+    if view.changes or not is_plain(stream):
         print_plan(console(err=err), view)
     else:
-        stream.writelines(f"{line}\n" for line in lines)
-        stream.flush()  # standard error may go to the same file
+        print_lines(lines, err=err)
 
 
 def print_plan(terminal: Console, view: PlanView) -> None:

@@ -8,7 +8,7 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_table, print_text
+from vswitchctl.cli.common.output import print_json, print_lines, print_table, print_text
 from vswitchctl.cli.trace_live import BLOCKED, watch
 from vswitchctl.errors import UserError
 
@@ -159,7 +159,7 @@ def _live_query(ctx: typer.Context, source: str | None, to: str | None, packet: 
 
 def _print_way(title: str, way: Way) -> None:
     """Flows that pass everything on are many and say little: they are in --json."""
-    print_text(f"\n{title}: {way.packet}")
+    print_lines(("", f"{title}: {way.packet}"))
     print_table(
         COLUMNS,
         (

@@ -52,7 +52,8 @@ def _print_documents(found: Iterator[DroppedPacket]) -> int:
 def _print_lines(found: Iterator[DroppedPacket]) -> int:
     seen = 0
     for seen, view in enumerate(found, 1):  # noqa: B007
-        print_text(f"{view.sentence}\n  {view.table} of {view.bridge}, from {view.entered}: {view.packet}")
+        print_text(view.sentence)
+        print_text(f"  {view.table} of {view.bridge}, from {view.entered}: {view.packet}")
         print_text(f"  {_counted(view)}")
         sys.stdout.flush()
     return seen

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.output import print_text
+from vswitchctl.cli.common.output import print_lines
 from vswitchctl.errors import Conflict, UserError
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ def serve_page(where: Path | Remote, port: int = 0, open_browser: bool = False) 
         raise Conflict(f"port {port} of loopback is taken", "choose another: --port") from error
     listening.listen()  # a browser may be faster than the server
     origin = f"http://127.0.0.1:{listening.getsockname()[1]}"
-    print_text(f"{origin}/ui/#key={key}\nCtrl-C ends it.")
+    print_lines((f"{origin}/ui/#key={key}", "Ctrl-C ends it."))
     if open_browser and os.geteuid() and os.environ.get("DISPLAY", os.environ.get("WAYLAND_DISPLAY")):
         webbrowser.open(f"{origin}{OPEN}{code}")
     server.run(sockets=[listening])

@@ -10,6 +10,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import (
     console,
+    print_document,
     print_json,
     print_table,
     print_text,
@@ -43,7 +44,7 @@ def register(app: typer.Typer) -> None:
 @vm_app.callback(invoke_without_command=True)
 def choose(ctx: typer.Context) -> None:
     if ctx.invoked_subcommand is None:
-        typer.echo(ctx.get_help())
+        print_document(ctx.get_help())
 
 
 @vm_app.command("list")

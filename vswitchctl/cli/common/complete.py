@@ -14,6 +14,7 @@ from urllib.parse import quote
 
 import typer
 
+from vswitchctl.control_characters import escape_line
 from vswitchctl.time_scale import scaled
 
 if TYPE_CHECKING:
@@ -81,7 +82,7 @@ def _completing(
             asking.start()
             asking.join(SECONDS)
             if not asking.is_alive():
-                return sorted(found)
+                return sorted(name for name in found if escape_line(name) == name)  # The shell prints them.
         return []
 
     return complete

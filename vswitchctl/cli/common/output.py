@@ -1,4 +1,8 @@
-"""Output of results and errors: tables on a terminal, plain text in a pipe, one document for --json."""
+"""Output of results and errors: tables on a terminal, plain text in a pipe, one document for --json.
+
+All output of the command line goes through this module, which escapes control characters. A newline inside
+a text is escaped too, so that no name can forge a line. Use `print_lines` for several lines.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,8 @@ import os
 import sys
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, TextIO
+
+from vswitchctl.control_characters import escape_document, escape_line, escape_markup
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -30,11 +36,11 @@ STATUS_STYLES = {
 
 def console(*, err: bool = False, pipe_width: int = PIPE_WIDTH) -> Console:
     """Standard output or error. Colours on a terminal only, and not with NO_COLOR (no-color.org)."""
-    from rich.console import Console
+    from vswitchctl.cli.common.escaping_console import EscapingConsole
 
     stream = sys.stderr if err else sys.stdout
     width = None if stream.isatty() or "COLUMNS" in os.environ else pipe_width
-    return Console(file=stream, width=width, highlight=False, markup=False, emoji=False)
+    return EscapingConsole(file=stream, width=width, highlight=False, markup=False, emoji=False)
 
 
 SHOWN_BY: Final = ("COLUMNS", "FORCE_COLOR", "TTY_COMPATIBLE", "JUPYTER_COLUMNS")
@@ -47,15 +53,49 @@ def is_plain(stream: TextIO) -> bool:
 
 
 def print_text(text: str) -> None:
-    """Text as it is."""
-    sys.stdout.write(text if text.endswith("\n") else text + "\n")
+    """Print one line. A line of JSON keeps its values."""
+    sys.stdout.write(f"{escape_line(text)}\n")
+
+
+def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
+    """Print each text on a line of its own, on standard output or standard error."""
+    stream = sys.stderr if err else sys.stdout
+    stream.writelines(f"{escape_line(line)}\n" for line in lines)
+    stream.flush()  # The other stream may go to the same file.
+
+
+def print_document(text: str, *, markup: bool = False) -> None:
+    """Print a document with its own line breaks, such as JSON, YAML or a help page.
+
+    Set `markup` for XML and DOT, which have another way to escape a character.
+    """
+    escaped = escape_markup(text) if markup else escape_document(text)
+    sys.stdout.write(escaped if escaped.endswith("\n") else escaped + "\n")
+
+
+def write_binary(data: bytes) -> None:
+    """Write an image or an archive to standard output. The caller must refuse to do this on a terminal."""
+    sys.stdout.buffer.write(data)
 
 
 def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict[str, object]) -> None:
     """One JSON document."""
-    from pydantic_core import to_json
+    from pydantic_core import PydanticSerializationError, to_json, to_jsonable_python
 
-    print_text(to_json(value, indent=2).decode())
+    try:
+        text = to_json(value, indent=2).decode()
+    except PydanticSerializationError:  # pydantic cannot write a file name that is not UTF-8.
+        from json import dumps
+
+        text = dumps(to_jsonable_python(value), indent=2, ensure_ascii=False)
+    print_document(text)
+
+
+def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bool:
+    """Ask the user a question. With `abort`, a "no" raises typer.Abort."""
+    import typer
+
+    return typer.confirm(escape_line(question), err=err, abort=abort)
 
 
 def error_line(message: str) -> None:
@@ -73,8 +113,7 @@ def note_line(message: str) -> None:
 
 def print_findings(findings: Iterable[object]) -> None:
     """Every finding of a document on a line of its own, on standard error."""
-    for finding in findings:
-        sys.stderr.write(f"{finding}\n")
+    print_lines(map(str, findings), err=True)
 
 
 def report_error(error: VswitchctlError, *, json: bool) -> None:
@@ -106,6 +145,13 @@ def status_text(status: str) -> Text:
     from rich.text import Text
 
     return Text(status, style=STATUS_STYLES.get(status, ""))
+
+
+def cell_of_lines(lines: Iterable[str]) -> RenderableType:
+    """Return a table cell that has several lines."""
+    from rich.console import Group
+
+    return Group(*lines)
 
 
 def print_views(

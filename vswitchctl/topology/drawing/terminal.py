@@ -35,7 +35,7 @@ def to_rich(topology: Topology, status: Status | None = None) -> Group:
 def _title(drawing: Drawing) -> Text:
     text = Text(drawing.topology.name, style="bold")
     if drawing.topology.description:
-        text.append(f"  {drawing.topology.description}", style="not bold dim")
+        text.append(f"  {' '.join(drawing.topology.description.split())}", style="not bold dim")
     return text.append_text(_mark(drawing.of("topology")))
 
 

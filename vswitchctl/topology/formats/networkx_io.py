@@ -9,6 +9,7 @@ from typing import Any
 import networkx as nx
 import yaml
 
+from vswitchctl.control_characters import needs_escaping
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.foreign_attributes import ORDER
@@ -121,7 +122,8 @@ class _Dumper(yaml.SafeDumper):
 
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
     # Readers treat a no-break space as a space, except inside quotes.
-    style = '"' if trap(text) or re.search(f"[{ODD_SPACES}]", text) else None
+    # A control character can be escaped only inside double quotes.
+    style = '"' if trap(text) or re.search(f"[{ODD_SPACES}]", text) or needs_escaping(text) else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 
