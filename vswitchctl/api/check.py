@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 from typing import Final
 
 from vswitchctl.api.host import Host
 from vswitchctl.compiler.budget import acl_costs, over_budget
-from vswitchctl.compiler.forward_budget import forward_errors
+from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Stored
@@ -43,8 +44,8 @@ def validation(draft: Draft) -> ValidationView:
 
     document = load_data(draft.topology, draft.sources)
     costs = acl_costs(document.topology) if document.topology is not None else ()
-    forwards = forward_errors(document.topology, draft.sources) if document.topology is not None else ()
-    findings = (*document.findings, *over_budget(costs, place), *forwards)
+    too_large = limit_errors(document.topology, draft.sources) if document.topology is not None else ()
+    findings = (*document.findings, *over_budget(costs, place), *too_large)
     return ValidationView(
         valid=not any(finding.severity == "error" for finding in findings),
         findings=tuple(DocumentFindingView(**dataclasses.asdict(finding)) for finding in findings),
@@ -68,7 +69,7 @@ def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
     name = document.topology.name
     stored = known(host, name)
     # A rollback, and the plan before it, send a document of the history with `exact` set.
-    check(document, stored, _past_versions(host, name) if document.exact else ())
+    check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
 
@@ -83,18 +84,27 @@ def _past_versions(host: Host, name: str) -> Iterator[Topology]:
             yield host.inventory.past(name, view.generation).topology
 
 
-def check(document: TopologyDocument, known: Stored | None = None, past: Iterable[Topology] = ()) -> None:
+def check(
+    document: TopologyDocument, known: Stored | None = None, past: Callable[[], Iterable[Topology]] = tuple
+) -> None:
     """Raises InvalidTopology with every error of the document, each at its place in the sender's file.
 
     known: the stored topology that it replaces; what both have in common is valid.
-    past: earlier versions of the topology, which are read only if the document exceeds a limit.
+    past: returns earlier versions of the topology. It is called only if the document exceeds a limit.
     """
-    topology = document.topology
-    errors: tuple[Finding, ...] = ()
-    if known is None or not shares_layout(topology, known.declared):
-        accepted = chain([known.declared] if known is not None else [], past)
-        errors = tuple(forward_errors(topology, document.sources, accepted))
-    errors = errors or _errors(document, known)
+    topology, sources = document.topology, document.sources
+
+    def stored_versions() -> Iterable[Topology]:
+        return chain([known.declared] if known is not None else [], past())
+
+    if known is not None and shares_layout(topology, known.declared):
+        errors = _errors(document, known)
+    else:
+        errors = (
+            tuple(limit_errors(topology, sources, stored_versions, LAYOUT_LIMITS))
+            or _errors(document, known)
+            or tuple(limit_errors(topology, sources, stored_versions, POLICY_LIMITS))
+        )
     if errors:
         raise InvalidTopology(errors)
 

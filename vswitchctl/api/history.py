@@ -75,7 +75,7 @@ async def rollback(topology: str, generation: Wanted, write: CreateDep) -> Respo
     def start() -> OperationView:
         host, expected = write.host, write.expected(topology)
         document = host.inventory.past(topology, generation)
-        check(document, known(host, topology), [document.topology])
+        check(document, known(host, topology), lambda: [document.topology])
         return host.writer.rollback(topology, generation, expected_generation=expected)
 
     return await write.answer(start)

@@ -55,9 +55,9 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]:
-    """Return the flow counts of the ACLs, and errors for ACLs and port forwards that need too many flows."""
+    """Return the flow counts of the ACLs, and an error for each limit on flows that is exceeded."""
     from vswitchctl.compiler.budget import acl_costs, over_budget
-    from vswitchctl.compiler.forward_budget import forward_errors
+    from vswitchctl.compiler.flow_limits import limit_errors
     from vswitchctl.topology.source import place_in
 
     topology = document.topology
@@ -65,4 +65,4 @@ def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding,
         return (), ()
     costs, sources = acl_costs(topology), document.sources
     found = over_budget(costs, lambda path: place_in(sources, topology, path))
-    return costs, (*found, *forward_errors(topology, sources))
+    return costs, (*found, *limit_errors(topology, sources))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
-from vswitchctl.compiler.acls import acl_rules
+from vswitchctl.compiler.acls import AclSets
+from vswitchctl.model.policy import Peer
 from vswitchctl.model.switch import AclRule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding
@@ -27,15 +29,16 @@ class AclCost:
         return sum(self.rules)
 
 
-def rule_cost(rule: AclRule) -> int:
+def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     """Number of flows of a rule: m peers and n ports need m + n and one for the verdict, never m times n.
 
-    Each verdict is three flows where one of them logs.
+    Each verdict is three flows where one of them logs. `peer_families` counts the rule's peers by IP
+    version, with 0 for a MAC address.
     """
     verdicts = 3 if rule.logs_opening else 1
     found, conjunctive = 0, False
     for family in rule.families_apart:
-        peers = 1 if rule.peers is None else sum(term.family in (0, family) for term in rule.peers)
+        peers = 1 if rule.peers is None else sum(peer_families[one] for one in {0, family})
         ports = len(rule.ports) if rule.ports else 1
         both = peers > 1 and ports > 1
         conjunctive |= both
@@ -46,7 +49,18 @@ def rule_cost(rule: AclRule) -> int:
 def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[AclCost, ...]:
     """The cost of each ACL, or of each of `names`, in the order of the file. The topology is valid."""
     chosen = topology.acls if names is None else names
-    return tuple(AclCost(name, tuple(map(rule_cost, acl_rules(topology, name)))) for name in chosen)
+    # Many rules may name one large group, so the addresses of each peer are compiled and counted once.
+    compile_sets, families = AclSets(), dict[Peer, Counter[int]]()
+    costs = []
+    for name in chosen:
+        (acl_set,) = compile_sets(topology, {(name,): 0})
+        flows = []
+        for declared, rule in zip(topology.acls[name], acl_set.rules, strict=True):
+            if declared.peer not in families:
+                families[declared.peer] = Counter(term.family for term in rule.peers or ())
+            flows.append(rule_cost(rule, families[declared.peer]))
+        costs.append(AclCost(name, tuple(flows)))
+    return tuple(costs)
 
 
 def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Iterator[Finding]:

@@ -117,10 +117,12 @@ def _source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> Allow
 
 def _prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, ...]:
     """The prefixes of an IP version without those that others cover, which are shorter."""
-    found = {one for one in ranges if one.version == version}
-    if len({one.length for one in found}) > 1:
-        found = {one for one in found if not any(some != one and some.covers(one) for some in found)}
-    return tuple(sorted([(one.address, one.length) for one in found]))
+    outermost: list[Range] = []
+    # In this order, a prefix comes directly before the prefixes that it covers.
+    for prefix in sorted({one for one in ranges if one.version == version}):
+        if not outermost or not outermost[-1].covers(prefix):
+            outermost.append(prefix)
+    return tuple([(one.address, one.length) for one in outermost])
 
 
 def has_strangers(topology: Topology, end: str) -> bool:

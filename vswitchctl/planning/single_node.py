@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound, Outdated, UserError
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.node_change import NodeChange, NodeDocument, entities_at
-from vswitchctl.model.topology import EndpointNode
+from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.document import Finding, in_order
 from vswitchctl.topology.free_addresses import with_chosen_addresses
 from vswitchctl.topology.members import addresses
+from vswitchctl.topology.nat import sharing_routers
 from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.single_node import change_issues, change_of
 from vswitchctl.topology.source import entity_of, path_text, place_in
@@ -76,5 +78,17 @@ def _refuse_invalid(stored: Stored, change: NodeChange) -> None:
         sources = change.sources if entity_of(after, issue.path) in own else stored.sources
         at = place_in(sources, after, issue.path)
         found.append(Finding("error", at.file, at.line, path_text(issue.path), issue.message, issue.remedy))
+    if not found and _may_exceed_limits(after, change):
+        sources = {**stored.sources, **change.sources}
+        found += limit_errors(after, sources, lambda: [stored.declared], LAYOUT_LIMITS)
     if found:
         raise InvalidTopology(in_order(found))
+
+
+def _may_exceed_limits(topology: Topology, change: NodeChange) -> bool:
+    """Check whether the node adds to a limit on flows, which is costly to measure in a large topology.
+
+    An interface in an outer network gives its bridge a copy of the flows of all port forwards.
+    """
+    interfaces = change.node.interfaces.values() if change.node is not None else ()
+    return any(one.allowed or one.network in sharing_routers(topology) for one in interfaces)

@@ -59,7 +59,7 @@ class Document:
         return self.topology
 
 
-MAX_FINDINGS = 1000
+MAX_FINDINGS = 10_000
 """Maximum number of errors, and of warnings, that are reported for one document."""
 
 TOO_MANY_ERRORS = (

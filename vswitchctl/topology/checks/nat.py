@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right, insort
 from collections.abc import Iterator
-from ipaddress import IPv4Address, ip_network
+from ipaddress import IPv4Address, ip_address, ip_network
 from operator import itemgetter
 
 from vswitchctl.model.nat import Forward, Range
@@ -249,10 +249,7 @@ def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator
             message = f"'{node}' has no interface in the networks of this router"
             yield Issue(path, message, f"they are {list_some(router.networks)}")
             return
-        named = (
-            end for (at, one), end in subject.addresses.items() if at in router.networks and str(one) == text
-        )
-        if (end := next(named, None)) is not None:
+        if (end := _endpoint_with_address(subject, router, text)) is not None:
             yield Issue(path, f"{text} is an address, not an endpoint", f"write its name: '{end}'")
             return
         remedy = subject.suggestion(text, subject.ends, "the endpoints are")
@@ -267,6 +264,15 @@ def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator
         elif inner_address(topology, ends[0]) is None:
             message = f"'{ends[0]}' has no IPv4 address to translate to"
             yield Issue(path, message, "give it one by 'ip'")
+
+
+def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str | None:
+    """Return the endpoint in the router's networks that has this address, if the text is an address."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return None
+    return next(filter(None, (subject.addresses.get((name, address)) for name in router.networks)), None)
 
 
 def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:

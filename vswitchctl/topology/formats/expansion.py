@@ -11,6 +11,15 @@ from vswitchctl.topology.source import MAX_BYTES, MAX_NODES
 MAX_REPEATED_BYTES = MAX_BYTES
 """Maximum size of all the text that aliases or defaults repeat. A file could not hold more text either."""
 
+MAX_REPEATED_VALUES = 100_000
+"""Maximum number of values that aliases or defaults may repeat in a file of any size.
+
+A larger file may repeat more. Aliases may repeat one more value for each character of the file, and defaults
+may repeat VALUES_PER_ELEMENT more values for each node and edge.
+"""
+
+VALUES_PER_ELEMENT = 50
+
 
 def text_bytes(text: str) -> int:
     """Return the size of a text in the JSON of an API reply, where a control character needs six bytes."""
@@ -20,6 +29,11 @@ def text_bytes(text: str) -> int:
 def too_much_repeated(repeater: str) -> str:
     """Return the error message for a file that exceeds MAX_REPEATED_BYTES."""
     return f"the {repeater} repeat more than {MAX_REPEATED_BYTES // 2**20} MiB of text, which is the limit"
+
+
+def too_many_repeated(repeater: str, limit: int) -> str:
+    """Return the error message for a file that repeats more values than its size allows."""
+    return f"the {repeater} repeat more than {limit:,} values, which is the limit for a file of this size"
 
 
 def defaults_error(*uses: tuple[Mapping[str, Any], int]) -> tuple[str, str] | None:
@@ -37,6 +51,7 @@ def defaults_error(*uses: tuple[Mapping[str, Any], int]) -> tuple[str, str] | No
     remedy = "remove the defaults, and set the attributes only on the nodes and edges that need them"
     if size > MAX_REPEATED_BYTES:
         return too_much_repeated("default attributes"), remedy
-    if values > MAX_NODES:
-        return f"the default attributes repeat more than {MAX_NODES:,} values, which is the limit", remedy
+    limit = min(MAX_NODES, MAX_REPEATED_VALUES + VALUES_PER_ELEMENT * sum(count for _, count in uses))
+    if values > limit:
+        return too_many_repeated("default attributes", limit), remedy
     return None

@@ -9,7 +9,7 @@ from typing import Any
 import networkx as nx
 import yaml
 
-from vswitchctl.control_characters import needs_escaping
+from vswitchctl.control_characters import escape_document, needs_escaping
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.foreign_attributes import ORDER
@@ -87,13 +87,13 @@ def dump_yaml(topology: Topology) -> str:
 
 
 def dump_json(topology: Topology) -> str:
-    return json.dumps(with_lan_links(topology, plain(topology)), indent=2, ensure_ascii=False) + "\n"
+    return _as_json(with_lan_links(topology, plain(topology)), indent=2) + "\n"
 
 
 def dump_node_link(topology: Topology) -> str:
     """networkx's node-link JSON (`nx.node_link_graph` reads it back)."""
     data = nx.node_link_data(to_networkx(topology), edges="links")
-    return json.dumps(data, indent=2, ensure_ascii=False) + "\n"
+    return _as_json(data, indent=2) + "\n"
 
 
 def dump_graphml(topology: Topology) -> str:
@@ -105,12 +105,17 @@ def dump_graphml(topology: Topology) -> str:
     return "\n".join(nx.generate_graphml(flat)) + "\n"
 
 
+def _as_json(data: Any, indent: int | None = None) -> str:
+    """Return JSON with all control characters escaped, because the readers refuse a file that has them."""
+    return escape_document(json.dumps(data, indent=indent, ensure_ascii=False))
+
+
 def _scalars(data: dict[str, Any]) -> dict[str, Any]:
     return {key: _scalar(value) for key, value in data.items()}
 
 
 def _scalar(value: Any) -> Any:
-    return json.dumps(value, ensure_ascii=False) if isinstance(value, dict | list | tuple) else value
+    return _as_json(value) if isinstance(value, dict | list | tuple) else value
 
 
 class _Dumper(yaml.SafeDumper):

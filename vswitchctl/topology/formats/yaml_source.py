@@ -12,7 +12,13 @@ from typing import Any, Final
 
 import yaml
 
-from vswitchctl.topology.formats.expansion import MAX_REPEATED_BYTES, text_bytes, too_much_repeated
+from vswitchctl.topology.formats.expansion import (
+    MAX_REPEATED_BYTES,
+    MAX_REPEATED_VALUES,
+    text_bytes,
+    too_many_repeated,
+    too_much_repeated,
+)
 from vswitchctl.topology.shape import BOOLEAN_KEYS
 from vswitchctl.topology.source import (
     MAX_DEPTH,
@@ -123,8 +129,10 @@ class _Anchored:
 class _Composer:
     """Turns the events of one document into marked data."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: Source, characters: int) -> None:
         self.source = source
+        self.max_repeated_values = MAX_REPEATED_VALUES + characters
+        self.repeated_values = 0
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
@@ -212,6 +220,9 @@ class _Composer:
         if len(self.stack) + anchored.height > MAX_DEPTH:
             self._stop(f"aliases nest more than {MAX_DEPTH} levels deep", "a topology needs 7")
         self._counted(anchored.size)
+        self.repeated_values += anchored.size
+        if self.repeated_values > self.max_repeated_values:
+            self._stop(too_many_repeated("aliases", self.max_repeated_values), "use fewer aliases ('*name')")
         self.anchored_bytes += anchored.text_bytes
         self.repeated_bytes += anchored.text_bytes
         if self.repeated_bytes > MAX_REPEATED_BYTES:
@@ -347,7 +358,7 @@ def _plain(text: str) -> Any:
 def read_yaml(text: str, file: str) -> Source:
     """Marked data of a YAML text; `data` is None where it could not be read; a finding says why."""
     source = Source(Place(file))
-    composer = _Composer(source)
+    composer = _Composer(source, len(text))
     try:
         require_text(text, source)
         for event in _events(text):

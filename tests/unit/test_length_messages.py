@@ -1,0 +1,58 @@
+"""Each list or mapping with a bounded length has an error message about that list or mapping."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from tests.support.samples.costly_files import Data, site, with_nat
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology import load_text
+
+OPTIONS = {str(number): "x" for number in range(128, 193)}
+TOO_MANY_OPTIONS = "'options' has 65 entries, and the limit is 64"
+
+CASES: list[tuple[str, Data, str]] = [
+    ("Dhcp.options max", site(dhcp={"options": OPTIONS}), TOO_MANY_OPTIONS),
+    ("ClientDhcp.options max", site(1, lambda _: {"dhcp": {"options": OPTIONS}}), TOO_MANY_OPTIONS),
+    (
+        "Forward.to min",
+        with_nat(site(), forwards=[{"port": 80, "to": []}]),
+        "'to' has 0 entries, and needs at least 1",
+    ),
+    ("Link.ends max", site() | {"links": [{"ends": ["a", "b", "c"]}]}, "a link has two ends, here are 3"),
+    ("Link.ends min", site() | {"links": [{"ends": ["a"]}]}, "a link has two ends, one is missing"),
+]
+
+
+@pytest.mark.parametrize(("data", "message"), [pytest.param(*case[1:], id=case[0]) for case in CASES])
+def test_a_wrong_length_is_reported_for_its_own_key(data: Data, message: str) -> None:
+    (error,) = load_text(json.dumps(data), "json").errors
+    assert error.message == message
+    assert error.remedy
+
+
+def find_bounds(schema: Any) -> Iterator[str]:
+    """Yield 'min' or 'max' for each bound on the length of a list or mapping in a JSON schema."""
+    if isinstance(schema, dict):
+        for key, value in schema.items():
+            if key[3:] in ("Items", "Properties") or (key[3:] == "Length" and schema.get("type") == "object"):
+                yield key[:3]
+            yield from find_bounds(value)
+    elif isinstance(schema, list):
+        for value in schema:
+            yield from find_bounds(value)
+
+
+def test_every_bounded_field_of_the_model_has_a_case() -> None:
+    schema = Topology.model_json_schema()
+    bounds = {
+        f"{name}.{key} {bound}"
+        for name, model in {"Topology": schema, **schema["$defs"]}.items()
+        for key, field in model.get("properties", {}).items()
+        for bound in find_bounds(field)
+    }
+    assert bounds == {name for name, _, _ in CASES}

@@ -1,0 +1,161 @@
+"""Limits the parts of a topology whose flows grow with the product of two lists. Pure.
+
+The counts are arithmetic, so a refusal never builds the flows that it refuses. The limit of a single ACL is
+in budget.py.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from vswitchctl.compiler.budget import MOST_FLOWS, acl_costs
+from vswitchctl.compiler.port_masks import port_masks
+from vswitchctl.model.nat import Forward
+from vswitchctl.model.placement import placement
+from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.topology.document import Finding
+from vswitchctl.topology.graph import wires
+from vswitchctl.topology.source import Path, path_text, place_in, place_of_source
+
+MAX_FORWARD_FLOWS = 30_000
+"""Maximum number of flows that all port forwards of one topology may need on one host."""
+
+MAX_ALLOWED_PAIRS = 20_000
+"""Maximum number of pairs of an `allowed` MAC address and an IP address of its interface, in one topology."""
+
+MAX_ACL_FLOWS = 1_000_000
+"""Maximum number of flows that all ACLs of one topology may need on one host."""
+
+MIN_SHARES = 16
+"""A forward with several targets divides the clients' ports into at least this many shares.
+
+The flows are built in openflow_apps/nat.py. A unit test compares them with the count of this module.
+"""
+
+
+class Usage(NamedTuple):
+    """The amount that a topology uses of a limit, and the path of the entry that uses the most."""
+
+    amount: int = 0
+    largest: Path = ()
+
+
+class Limit(NamedTuple):
+    """A limit with its error message, in which `{}` stands for the amount."""
+
+    maximum: int
+    measure: Callable[[Topology], Usage]
+    message: str
+    remedy: str
+
+
+def count_forward_flows(forward: Forward) -> int:
+    """Return the highest number of flows that a port forward can need on one bridge."""
+    targets = len(forward.to)
+    shares = max(MIN_SHARES, 1 << (targets - 1).bit_length()) if targets > 1 else 1
+    reply_flows = targets if forward.protocol == "tcp" else 0
+    return len(list(port_masks([forward.port]))) * (shares + reply_flows)
+
+
+def _measure_forwards(topology: Topology) -> Usage:
+    """Count the flows of all port forwards on the host that needs the most."""
+    network_flows, forward_flows = Counter[str](), Counter[Path]()
+    for name, router in topology.routers.items():
+        for index, forward in enumerate(router.forwards):
+            forward_flows["routers", name, "forwards", index] = flows = count_forward_flows(forward)
+            network_flows[router.outside or ""] += flows
+    if not forward_flows:
+        return Usage()
+    # Every bridge where frames enter the outer network has its own copy of the flows.
+    links, hosts = wires(topology), placement(topology)
+    host_flows = Counter[str | None]()
+    for network, flows in network_flows.items():
+        for bridge in links.entry_bridges([network]):
+            host_flows[hosts.get(bridge)] += flows
+    return Usage(max((*host_flows.values(), *network_flows.values())), forward_flows.most_common(1)[0][0])
+
+
+def _measure_allowed_pairs(topology: Topology) -> Usage:
+    """Count the pairs of a further MAC address and an own IP address, for which port security has flows."""
+    pairs = Counter[Path]()
+    for end, interface in topology.endpoints().items():
+        if interface.allowed:
+            network = topology.networks.get(interface.network)
+            automatic = len(network.subnets) if network is not None and interface.chosen is not None else 0
+            macs = {pair.mac for pair in interface.allowed if pair.mac is not None}
+            node, name = split_end(end)
+            pairs["nodes", node, "interfaces", name, "allowed"] = len(macs) * max(
+                len(interface.ip), automatic
+            )
+    return Usage(pairs.total(), pairs.most_common(1)[0][0]) if pairs else Usage()
+
+
+def _measure_acls(topology: Topology) -> Usage:
+    """Count the flows of all ACLs on the host that needs the most. The topology must be valid.
+
+    A bridge has the flows of an ACL once for each different list of ACLs that its interfaces name.
+    """
+    filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
+    if sum(len(interface.acls) for interface in filtered.values()) * MOST_FLOWS <= MAX_ACL_FLOWS:
+        return Usage()  # The limit of each single ACL keeps the sum below the limit.
+    attached, hosts = wires(topology).attached, placement(topology)
+    uses = {(attached[one.network].get(end, ""), one.acls) for end, one in filtered.items()}
+    costs = {cost.name: cost.flows for cost in acl_costs(topology)}
+    host_flows, acl_flows = Counter[str | None](), Counter[str]()
+    for bridge, names in sorted(uses):
+        for name in names:
+            host_flows[hosts.get(bridge)] += costs[name]
+            acl_flows[name] += costs[name]
+    return Usage(max(host_flows.values()), ("acls", acl_flows.most_common(1)[0][0]))
+
+
+LAYOUT_LIMITS = (
+    Limit(
+        MAX_FORWARD_FLOWS,
+        _measure_forwards,
+        "the port forwards of this topology need {:,} flows on one host",
+        "this forward needs the most. Use fewer targets for port ranges, or give a target a floating IP",
+    ),
+    Limit(
+        MAX_ALLOWED_PAIRS,
+        _measure_allowed_pairs,
+        "the 'allowed' MAC addresses of this topology form {:,} pairs with the addresses of their interfaces",
+        "this interface has the most. Allow fewer MAC addresses, or set 'port_security: false' instead",
+    ),
+)
+"""These limits can be measured before the topology is validated."""
+
+POLICY_LIMITS = (
+    Limit(
+        MAX_ACL_FLOWS,
+        _measure_acls,
+        "the ACLs of this topology need {:,} flows on one host",
+        "this ACL needs the most. Let more interfaces name the same list of ACLs, or use subnets in rules",
+    ),
+)
+"""These limits can be measured only in a valid topology."""
+
+
+def limit_errors(
+    topology: Topology,
+    sources: Mapping[str, str],
+    stored_versions: Callable[[], Iterable[Topology]] = tuple,
+    limits: Iterable[Limit] = (*LAYOUT_LIMITS, *POLICY_LIMITS),
+) -> Iterator[Finding]:
+    """Yield an error for each limit that the topology exceeds.
+
+    The topology may exceed a limit if one of its stored versions uses at least as much. A topology that was
+    stored before the limit existed can therefore still be edited and rolled back.
+    """
+    for limit in limits:
+        amount, path = limit.measure(topology)
+        if amount <= limit.maximum or any(amount <= limit.measure(one).amount for one in stored_versions()):
+            continue
+        place = place_in(sources, topology, path)
+        match path:
+            case ("routers", name, "forwards", int(index)):
+                place = place_of_source(sources.get(f"routers/{name}/forwards/{index + 1}", str(place)))
+        message = f"{limit.message.format(amount)}, and the limit is {limit.maximum:,}"
+        yield Finding("error", place.file, place.line, path_text(path), message, limit.remedy)
