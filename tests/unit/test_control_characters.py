@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import ast
 import json
+import os
 import re
+import select
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.support.api.command_line import CommandLine, plain
-from tests.support.api.served_api import Served, topology
+from tests.support.api.command_line import CommandLine, plain, terminal
+from tests.support.api.served_api import DEADLINE, Served, topology
 from tests.support.control_characters import ESCAPED, HOSTILE, assert_is_text
 from tests.support.paths import ROOT
 from vswitchctl.model.events import EventKind, NewEvent
@@ -63,6 +66,22 @@ def test_a_file_name_is_escaped(cli: CommandLine, text: str | None, options: lis
     else:
         (line,) = (result.out + result.err).splitlines()
         assert line.startswith(f"{ESCAPED}\\udcff.yaml")
+
+
+@pytest.mark.parametrize("command", [["top"], ["events", "--follow"]], ids=["top", "events"])
+def test_a_live_display_is_escaped(cli: CommandLine, api: Served, command: list[str]) -> None:
+    api.service.top_views = (TopView(name=HOSTILE, topology="pair", seconds=1.0, rx_packets=1),)
+    output = b""
+    with terminal(cli, command, 250) as (_, master):
+        deadline = time.monotonic() + DEADLINE
+        while b"forged" not in output:
+            assert time.monotonic() < deadline, output
+            api.service.journal.record(NewEvent(EventKind.PORT_PLUGGED, HOSTILE, "pair"))
+            if select.select([master], [], [], 0.2)[0]:
+                output += os.read(master, 65536)
+    text = output.decode(errors="ignore")
+    assert "\\u001b[2J" in text
+    assert_is_text(plain(text))
 
 
 def test_a_usage_error_is_escaped(cli: CommandLine) -> None:

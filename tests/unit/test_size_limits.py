@@ -116,7 +116,18 @@ def many_allowed_macs() -> Data:
     return site(1, lambda _: {"allowed": allowed}, subnets=subnets(150))
 
 
+def many_bridges_with_routes() -> Data:
+    routes = [{"to": f"11.0.{number}.0/24", "via": "100.0.0.1"} for number in range(200)]
+    data = with_nat(site(200), routes=routes)
+    for number in range(200):
+        data["nodes"][f"b{number}"] = {"kind": "bridge"}
+        data["links"][number] = {"ends": [f"a{number}:eth0", f"b{number}"]}
+        data["links"].append({"ends": [f"b{number}", "br"]})
+    return data
+
+
 TOO_COSTLY = {
+    "routes": (many_bridges_with_routes(), "bridges of one host, and the limit is 30,000"),
     "one forward": (forwarding_all_ports(5000), TOO_MANY_FORWARD_FLOWS),
     "many forwards": (many_forwards(), TOO_MANY_FORWARD_FLOWS),
     "many routers": (many_routers(), TOO_MANY_FORWARD_FLOWS),
@@ -217,6 +228,7 @@ def test_the_manual_lists_each_limit() -> None:
     numbers = (
         expansion.MAX_REPEATED_VALUES,
         flow_limits.MAX_FORWARD_FLOWS,
+        flow_limits.MAX_ROUTE_COPIES,
         budget.MOST_FLOWS,
         flow_limits.MAX_ACL_FLOWS,
         flow_limits.MAX_ALLOWED_PAIRS,

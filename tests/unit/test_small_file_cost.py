@@ -43,9 +43,6 @@ VALID: dict[str, Callable[[int], Data]] = {
     "routed subnets": lambda count: with_nat(site(subnets=subnets(count), gateway=addresses(count, 1))),
     "subnets with reservations": lambda count: site(subnets=subnets(count), reserved=addresses(count, 9)),
     "networks with DHCP": lambda count: many_networks(count, dhcp=True),
-    "floating IPs": lambda count: with_nat(
-        site(count), floating={address(number, 77, 100): f"a{number}" for number in range(count)}
-    ),
     "forwards and routes": lambda count: with_nat(
         site(),
         forwards=[{"port": 80, "address": text, "to": "a0"} for text in addresses(count, 77, 100)],

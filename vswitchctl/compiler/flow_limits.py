@@ -17,6 +17,7 @@ from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.graph import wires
+from vswitchctl.topology.routing import networks_of
 from vswitchctl.topology.source import Path, path_text, place_in, place_of_source
 
 MAX_FORWARD_FLOWS = 30_000
@@ -24,6 +25,9 @@ MAX_FORWARD_FLOWS = 30_000
 
 MAX_ALLOWED_PAIRS = 20_000
 """Maximum number of pairs of an `allowed` MAC address and an IP address of its interface, in one topology."""
+
+MAX_ROUTE_COPIES = 30_000
+"""Maximum number of copies of static routes on one host. A router's first bridge does not count."""
 
 MAX_ACL_FLOWS = 1_000_000
 """Maximum number of flows that all ACLs of one topology may need on one host."""
@@ -77,6 +81,22 @@ def _measure_forwards(topology: Topology) -> Usage:
     return Usage(max((*host_flows.values(), *network_flows.values())), forward_flows.most_common(1)[0][0])
 
 
+def _measure_route_copies(topology: Topology) -> Usage:
+    """Count the copies of static routes on the host that has the most."""
+    routers = {name: router for name, router in topology.routers.items() if router.routes}
+    if not routers:
+        return Usage()
+    links, hosts = wires(topology), placement(topology)
+    host_copies, router_copies = Counter[str | None](), Counter[str]()
+    for name, router in routers.items():
+        for host, bridges in Counter(map(hosts.get, links.entry_bridges(networks_of(router)))).items():
+            host_copies[host] += len(router.routes) * (bridges - 1)
+            router_copies[name] += len(router.routes) * (bridges - 1)
+    if not host_copies:
+        return Usage()
+    return Usage(max(host_copies.values()), ("routers", router_copies.most_common(1)[0][0], "routes"))
+
+
 def _measure_allowed_pairs(topology: Topology) -> Usage:
     """Count the pairs of a further MAC address and an own IP address, for which port security has flows."""
     pairs = Counter[Path]()
@@ -117,6 +137,12 @@ LAYOUT_LIMITS = (
         _measure_forwards,
         "the port forwards of this topology need {:,} flows on one host",
         "this forward needs the most. Use fewer targets for port ranges, or give a target a floating IP",
+    ),
+    Limit(
+        MAX_ROUTE_COPIES,
+        _measure_route_copies,
+        "the static routes of this topology need {:,} copies on further bridges of one host",
+        "this router needs the most. Summarize its routes, or link its networks to fewer bridges",
     ),
     Limit(
         MAX_ALLOWED_PAIRS,

@@ -11,8 +11,8 @@ from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.document import Finding, in_order
 from vswitchctl.topology.free_addresses import with_chosen_addresses
 from vswitchctl.topology.members import addresses
-from vswitchctl.topology.nat import sharing_routers
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.routing import networks_of
 from vswitchctl.topology.single_node import change_issues, change_of
 from vswitchctl.topology.source import entity_of, path_text, place_in
 
@@ -88,7 +88,9 @@ def _refuse_invalid(stored: Stored, change: NodeChange) -> None:
 def _may_exceed_limits(topology: Topology, change: NodeChange) -> bool:
     """Check whether the node adds to a limit on flows, which is costly to measure in a large topology.
 
-    An interface in an outer network gives its bridge a copy of the flows of all port forwards.
+    An interface in a network of a router may give its bridge a copy of all routes and port forwards.
     """
     interfaces = change.node.interfaces.values() if change.node is not None else ()
-    return any(one.allowed or one.network in sharing_routers(topology) for one in interfaces)
+    routers = (router for router in topology.routers.values() if router.routes or router.forwards)
+    routed = {network for router in routers for network in networks_of(router)}
+    return any(interface.allowed or interface.network in routed for interface in interfaces)
