@@ -6,7 +6,7 @@ Built on PyYAML's event stream, which is iterative, instead of its composer, whi
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -19,11 +19,11 @@ from vswitchctl.topology.formats.expansion import (
     too_many_repeated,
     too_much_repeated,
 )
+from vswitchctl.topology.formats.yaml_events import parse_events, report_syntax_error
 from vswitchctl.topology.shape import BOOLEAN_KEYS
 from vswitchctl.topology.source import (
     MAX_DEPTH,
     MAX_NODES,
-    ODD_SPACES,
     MarkedDict,
     MarkedList,
     Path,
@@ -35,11 +35,7 @@ from vswitchctl.topology.source import (
     too_many,
 )
 
-_EVENTS: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""Only its parser is used: nothing is ever constructed."""
-
 _TAG = "tag:yaml.org,2002:"
-_ODD_SPACE = re.compile(f"[{ODD_SPACES}]")
 _NULL = re.compile(r"~|null|Null|NULL|")
 _INT = re.compile(r"[-+]?(0|[1-9][0-9]{0,17})")
 _FLOAT = re.compile(r"[-+]?([0-9]+\.[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
@@ -133,6 +129,7 @@ class _Composer:
         self.source = source
         self.max_repeated_values = MAX_REPEATED_VALUES + characters
         self.repeated_values = 0
+        self.first_excess: tuple[int, Path] | None = None
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
@@ -146,7 +143,7 @@ class _Composer:
             yaml.ScalarEvent: self._scalar, yaml.AliasEvent: self._alias,
             yaml.MappingStartEvent: self._start, yaml.SequenceStartEvent: self._start,
             yaml.MappingEndEvent: self._end, yaml.SequenceEndEvent: self._end,
-            yaml.DocumentStartEvent: self._document,
+            yaml.DocumentStartEvent: self._document, yaml.DocumentEndEvent: self._check_repeated_values,
         }  # fmt: skip
 
     def feed(self, event: yaml.Event) -> None:
@@ -168,6 +165,13 @@ class _Composer:
         self.documents += 1
         if self.documents > 1:
             self._stop("a second document starts here", "one file holds one topology; split it at the '---'")
+
+    def _check_repeated_values(self, _: yaml.Event) -> None:
+        """Refuse too many repeated values. This waits for the end, so that MAX_NODES is reported first."""
+        if self.first_excess is not None:
+            message = too_many_repeated("aliases", self.max_repeated_values)
+            self.source.error(*self.first_excess, message, "use fewer aliases ('*name')")
+            raise Unreadable
 
     def _path(self) -> Path:
         if not self.stack:
@@ -221,8 +225,8 @@ class _Composer:
             self._stop(f"aliases nest more than {MAX_DEPTH} levels deep", "a topology needs 7")
         self._counted(anchored.size)
         self.repeated_values += anchored.size
-        if self.repeated_values > self.max_repeated_values:
-            self._stop(too_many_repeated("aliases", self.max_repeated_values), "use fewer aliases ('*name')")
+        if self.repeated_values > self.max_repeated_values and self.first_excess is None:
+            self.first_excess = self.place.line, self._path()
         self.anchored_bytes += anchored.text_bytes
         self.repeated_bytes += anchored.text_bytes
         if self.repeated_bytes > MAX_REPEATED_BYTES:
@@ -361,64 +365,15 @@ def read_yaml(text: str, file: str) -> Source:
     composer = _Composer(source, len(text))
     try:
         require_text(text, source)
-        for event in _events(text):
+        for event in parse_events(text):
             composer.feed(event)
     except Unreadable:
         source.data = None
     except yaml.MarkedYAMLError as error:
         source.data = None
-        _syntax(source, error, text)
+        report_syntax_error(source, error, text)
     except yaml.YAMLError as error:
         source.data = None
         message = f"not YAML: {shown(str(error), quoted=False)}"
         source.error(0, (), message, "check the file in an editor that knows YAML")
     return source
-
-
-def _events(text: str) -> Iterator[yaml.Event]:
-    """The events of a text, in which a no-break space counts as a space where YAML needs one."""
-    if not _ODD_SPACE.search(text):
-        yield from yaml.parse(text, Loader=_EVENTS)
-        return
-    for event in yaml.parse(_ODD_SPACE.sub(" ", text), Loader=_EVENTS):
-        if isinstance(event, yaml.ScalarEvent) and event.start_mark and event.end_mark:
-            event.value = _as_typed(event.value, text[event.start_mark.index : event.end_mark.index])
-        yield event
-
-
-def _as_typed(value: str, typed: str) -> str:
-    """A scalar's value with the spaces as typed."""
-    if not _ODD_SPACE.search(typed):
-        return value
-    characters, at = [], 0
-    for character in value:
-        found = at
-        while found < len(typed) and typed[found] != character:
-            if character == " " and _ODD_SPACE.match(typed, found):
-                break
-            found += 1
-        if found < len(typed):
-            at = found + 1
-            character = typed[found]  # noqa: PLW2901
-        characters.append(character)
-    return "".join(characters)
-
-
-def _syntax(source: Source, error: yaml.MarkedYAMLError, text: str) -> None:
-    mark = error.problem_mark or error.context_mark
-    line = mark.line + 1 if mark else 0
-    lines = text.splitlines()
-    here = lines[line - 1] if 0 < line <= len(lines) else ""
-    if "\t" in here[: len(here) - len(here.lstrip())]:
-        source.error(line, (), "a tab indents this line", "YAML indents by spaces only")
-        return
-    if "nesting depth" in (error.problem or ""):
-        source.error(line, (), f"nested more than {MAX_DEPTH} levels deep", "a topology needs 7")
-        return
-    context = f" {error.context}" if error.context else ""
-    source.error(
-        line,
-        (),
-        f"not YAML:{context}{',' if context else ''} {error.problem}",
-        "look at this line and the one before: indentation, quotes and brackets",
-    )

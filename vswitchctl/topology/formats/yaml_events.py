@@ -1,0 +1,65 @@
+"""Parses YAML text into PyYAML's events, and reports syntax errors in plain words."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import yaml
+
+from vswitchctl.topology.source import MAX_DEPTH, ODD_SPACES, Source
+
+_EVENTS: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+"""Only its parser is used: nothing is ever constructed."""
+
+_ODD_SPACE = re.compile(f"[{ODD_SPACES}]")
+
+
+def parse_events(text: str) -> Iterator[yaml.Event]:
+    """The events of a text, in which a no-break space counts as a space where YAML needs one."""
+    if not _ODD_SPACE.search(text):
+        yield from yaml.parse(text, Loader=_EVENTS)
+        return
+    for event in yaml.parse(_ODD_SPACE.sub(" ", text), Loader=_EVENTS):
+        if isinstance(event, yaml.ScalarEvent) and event.start_mark and event.end_mark:
+            event.value = _as_typed(event.value, text[event.start_mark.index : event.end_mark.index])
+        yield event
+
+
+def _as_typed(value: str, typed: str) -> str:
+    """A scalar's value with the spaces as typed."""
+    if not _ODD_SPACE.search(typed):
+        return value
+    characters, at = [], 0
+    for character in value:
+        found = at
+        while found < len(typed) and typed[found] != character:
+            if character == " " and _ODD_SPACE.match(typed, found):
+                break
+            found += 1
+        if found < len(typed):
+            at = found + 1
+            character = typed[found]  # noqa: PLW2901
+        characters.append(character)
+    return "".join(characters)
+
+
+def report_syntax_error(source: Source, error: yaml.MarkedYAMLError, text: str) -> None:
+    mark = error.problem_mark or error.context_mark
+    line = mark.line + 1 if mark else 0
+    lines = text.splitlines()
+    here = lines[line - 1] if 0 < line <= len(lines) else ""
+    if "\t" in here[: len(here) - len(here.lstrip())]:
+        source.error(line, (), "a tab indents this line", "YAML indents by spaces only")
+        return
+    if "nesting depth" in (error.problem or ""):
+        source.error(line, (), f"nested more than {MAX_DEPTH} levels deep", "a topology needs 7")
+        return
+    context = f" {error.context}" if error.context else ""
+    source.error(
+        line,
+        (),
+        f"not YAML:{context}{',' if context else ''} {error.problem}",
+        "look at this line and the one before: indentation, quotes and brackets",
+    )
