@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound, Outdated, UserError
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.node_change import NodeChange, NodeDocument, entities_at
-from vswitchctl.model.topology import EndpointNode
+from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.document import Finding, in_order
 from vswitchctl.topology.free_addresses import with_chosen_addresses
 from vswitchctl.topology.members import addresses
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.routing import networks_of
 from vswitchctl.topology.single_node import change_issues, change_of
 from vswitchctl.topology.source import entity_of, path_text, place_in
 
@@ -76,5 +78,19 @@ def _refuse_invalid(stored: Stored, change: NodeChange) -> None:
         sources = change.sources if entity_of(after, issue.path) in own else stored.sources
         at = place_in(sources, after, issue.path)
         found.append(Finding("error", at.file, at.line, path_text(issue.path), issue.message, issue.remedy))
+    if not found and _may_exceed_limits(after, change):
+        sources = {**stored.sources, **change.sources}
+        found += limit_errors(after, sources, lambda: [stored.declared], LAYOUT_LIMITS)
     if found:
         raise InvalidTopology(in_order(found))
+
+
+def _may_exceed_limits(topology: Topology, change: NodeChange) -> bool:
+    """Check whether the node adds to a limit on flows, which is costly to measure in a large topology.
+
+    An interface in a network of a router may give its bridge a copy of all routes and port forwards.
+    """
+    interfaces = change.node.interfaces.values() if change.node is not None else ()
+    routers = (router for router in topology.routers.values() if router.routes or router.forwards)
+    routed = {network for router in routers for network in networks_of(router)}
+    return any(interface.allowed or interface.network in routed for interface in interfaces)

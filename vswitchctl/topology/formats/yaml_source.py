@@ -6,17 +6,24 @@ Built on PyYAML's event stream, which is iterative, instead of its composer, whi
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 import yaml
 
+from vswitchctl.topology.formats.expansion import (
+    MAX_REPEATED_BYTES,
+    MAX_REPEATED_VALUES,
+    text_bytes,
+    too_many_repeated,
+    too_much_repeated,
+)
+from vswitchctl.topology.formats.yaml_events import parse_events, report_syntax_error
 from vswitchctl.topology.shape import BOOLEAN_KEYS
 from vswitchctl.topology.source import (
     MAX_DEPTH,
     MAX_NODES,
-    ODD_SPACES,
     MarkedDict,
     MarkedList,
     Path,
@@ -28,11 +35,7 @@ from vswitchctl.topology.source import (
     too_many,
 )
 
-_EVENTS: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""Only its parser is used: nothing is ever constructed."""
-
 _TAG = "tag:yaml.org,2002:"
-_ODD_SPACE = re.compile(f"[{ODD_SPACES}]")
 _NULL = re.compile(r"~|null|Null|NULL|")
 _INT = re.compile(r"[-+]?(0|[1-9][0-9]{0,17})")
 _FLOAT = re.compile(r"[-+]?([0-9]+\.[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
@@ -95,11 +98,15 @@ _DROPPED: Final = object()
 
 @dataclass(slots=True)
 class _Frame:
-    """A collection under construction. size: values in it, aliases expanded. height: levels below it."""
+    """A collection under construction. size: values in it, aliases expanded. height: levels below it.
+
+    `bytes_before` is the composer's `anchored_bytes` at the start of the collection.
+    """
 
     container: MarkedDict | MarkedList
     path: Path
     anchor: str | None = None
+    bytes_before: int = 0
     key: Any = _NO_KEY
     key_place: Place | None = None
     merges: list[Any] = field(default_factory=list)
@@ -112,24 +119,31 @@ class _Anchored:
     value: Any
     size: int
     height: int
+    text_bytes: int
 
 
 class _Composer:
     """Turns the events of one document into marked data."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: Source, characters: int) -> None:
         self.source = source
+        self.max_repeated_values = MAX_REPEATED_VALUES + characters
+        self.repeated_values = 0
+        self.first_excess: tuple[int, Path] | None = None
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
+        self.anchor_depth = 0  # `open_anchors` cannot tell this, because nested anchors may share a name.
         self.count = 0
+        self.anchored_bytes = 0  # Only the text inside anchors is measured, because only it can be repeated.
+        self.repeated_bytes = 0
         self.documents = 0
         self.place = source.place
         self._composing: dict[type[yaml.Event], Callable[[Any], None]] = {
             yaml.ScalarEvent: self._scalar, yaml.AliasEvent: self._alias,
             yaml.MappingStartEvent: self._start, yaml.SequenceStartEvent: self._start,
             yaml.MappingEndEvent: self._end, yaml.SequenceEndEvent: self._end,
-            yaml.DocumentStartEvent: self._document,
+            yaml.DocumentStartEvent: self._document, yaml.DocumentEndEvent: self._check_repeated_values,
         }  # fmt: skip
 
     def feed(self, event: yaml.Event) -> None:
@@ -151,6 +165,13 @@ class _Composer:
         self.documents += 1
         if self.documents > 1:
             self._stop("a second document starts here", "one file holds one topology; split it at the '---'")
+
+    def _check_repeated_values(self, _: yaml.Event) -> None:
+        """Refuse too many repeated values. This waits for the end, so that MAX_NODES is reported first."""
+        if self.first_excess is not None:
+            message = too_many_repeated("aliases", self.max_repeated_values)
+            self.source.error(*self.first_excess, message, "use fewer aliases ('*name')")
+            raise Unreadable
 
     def _path(self) -> Path:
         if not self.stack:
@@ -175,7 +196,8 @@ class _Composer:
         container = MarkedDict(self.place) if mapping else MarkedList(self.place)
         if event.anchor:
             self.open_anchors.add(event.anchor)
-        self.stack.append(_Frame(container, self._path(), event.anchor))
+            self.anchor_depth += 1
+        self.stack.append(_Frame(container, self._path(), event.anchor, self.anchored_bytes))
 
     def _end(self, _: yaml.Event) -> None:
         frame = self.stack.pop()
@@ -183,7 +205,9 @@ class _Composer:
             self._merge(frame.container, frame)
         if frame.anchor:
             self.open_anchors.discard(frame.anchor)
-            self.anchors[frame.anchor] = _Anchored(frame.container, frame.size, frame.height)
+            self.anchor_depth -= 1
+            size_in_bytes = self.anchored_bytes - frame.bytes_before
+            self.anchors[frame.anchor] = _Anchored(frame.container, frame.size, frame.height, size_in_bytes)
         self._value(frame.container, frame.size, frame.height, frame.container.place)
 
     def _alias(self, event: yaml.AliasEvent) -> None:
@@ -200,6 +224,13 @@ class _Composer:
         if len(self.stack) + anchored.height > MAX_DEPTH:
             self._stop(f"aliases nest more than {MAX_DEPTH} levels deep", "a topology needs 7")
         self._counted(anchored.size)
+        self.repeated_values += anchored.size
+        if self.repeated_values > self.max_repeated_values and self.first_excess is None:
+            self.first_excess = self.place.line, self._path()
+        self.anchored_bytes += anchored.text_bytes
+        self.repeated_bytes += anchored.text_bytes
+        if self.repeated_bytes > MAX_REPEATED_BYTES:
+            self._stop(too_much_repeated("aliases"), "use fewer aliases ('*name'), or repeat shorter texts")
         self._value(anchored.value, anchored.size, anchored.height, self.place)
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
@@ -207,8 +238,11 @@ class _Composer:
         frame = self.stack[-1] if self.stack else None
         is_key = frame is not None and frame.key is _NO_KEY and isinstance(frame.container, MarkedDict)
         value = self._key_text(event) if is_key else self._resolve(event)
-        if event.anchor:
-            self.anchors[event.anchor] = _Anchored(value, 1, 0)
+        if event.anchor or self.anchor_depth:
+            size_in_bytes = text_bytes(event.value)
+            self.anchored_bytes += size_in_bytes
+            if event.anchor:
+                self.anchors[event.anchor] = _Anchored(value, 1, 0, size_in_bytes)
         self._value(value, 1, 0, self.place)
 
     def _key_text(self, event: yaml.ScalarEvent) -> Any:
@@ -328,67 +362,18 @@ def _plain(text: str) -> Any:
 def read_yaml(text: str, file: str) -> Source:
     """Marked data of a YAML text; `data` is None where it could not be read; a finding says why."""
     source = Source(Place(file))
-    composer = _Composer(source)
+    composer = _Composer(source, len(text))
     try:
         require_text(text, source)
-        for event in _events(text):
+        for event in parse_events(text):
             composer.feed(event)
     except Unreadable:
         source.data = None
     except yaml.MarkedYAMLError as error:
         source.data = None
-        _syntax(source, error, text)
+        report_syntax_error(source, error, text)
     except yaml.YAMLError as error:
         source.data = None
         message = f"not YAML: {shown(str(error), quoted=False)}"
         source.error(0, (), message, "check the file in an editor that knows YAML")
     return source
-
-
-def _events(text: str) -> Iterator[yaml.Event]:
-    """The events of a text, in which a no-break space counts as a space where YAML needs one."""
-    if not _ODD_SPACE.search(text):
-        yield from yaml.parse(text, Loader=_EVENTS)
-        return
-    for event in yaml.parse(_ODD_SPACE.sub(" ", text), Loader=_EVENTS):
-        if isinstance(event, yaml.ScalarEvent) and event.start_mark and event.end_mark:
-            event.value = _as_typed(event.value, text[event.start_mark.index : event.end_mark.index])
-        yield event
-
-
-def _as_typed(value: str, typed: str) -> str:
-    """A scalar's value with the spaces as typed."""
-    if not _ODD_SPACE.search(typed):
-        return value
-    characters, at = [], 0
-    for character in value:
-        found = at
-        while found < len(typed) and typed[found] != character:
-            if character == " " and _ODD_SPACE.match(typed, found):
-                break
-            found += 1
-        if found < len(typed):
-            at = found + 1
-            character = typed[found]  # noqa: PLW2901
-        characters.append(character)
-    return "".join(characters)
-
-
-def _syntax(source: Source, error: yaml.MarkedYAMLError, text: str) -> None:
-    mark = error.problem_mark or error.context_mark
-    line = mark.line + 1 if mark else 0
-    lines = text.splitlines()
-    here = lines[line - 1] if 0 < line <= len(lines) else ""
-    if "\t" in here[: len(here) - len(here.lstrip())]:
-        source.error(line, (), "a tab indents this line", "YAML indents by spaces only")
-        return
-    if "nesting depth" in (error.problem or ""):
-        source.error(line, (), f"nested more than {MAX_DEPTH} levels deep", "a topology needs 7")
-        return
-    context = f" {error.context}" if error.context else ""
-    source.error(
-        line,
-        (),
-        f"not YAML:{context}{',' if context else ''} {error.problem}",
-        "look at this line and the one before: indentation, quotes and brackets",
-    )
