@@ -126,7 +126,16 @@ def many_bridges_with_routes() -> Data:
     return data
 
 
+def many_bridges_with_networks() -> Data:
+    data = many_networks(250)
+    for number in range(250):
+        data["nodes"][f"b{number}"] = {"kind": "bridge"}
+        data["links"].append({"ends": [f"b{number}", "br"]})
+    return data
+
+
 TOO_COSTLY = {
+    "networks": (many_bridges_with_networks(), "bridges of one host, and the limit is 50,000"),
     "routes": (many_bridges_with_routes(), "bridges of one host, and the limit is 30,000"),
     "one forward": (forwarding_all_ports(5000), TOO_MANY_FORWARD_FLOWS),
     "many forwards": (many_forwards(), TOO_MANY_FORWARD_FLOWS),

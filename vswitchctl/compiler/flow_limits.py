@@ -14,7 +14,7 @@ from vswitchctl.compiler.budget import MOST_FLOWS, acl_costs
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.model.nat import Forward
 from vswitchctl.model.placement import placement
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.topology import Bridge, Topology, split_end
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.graph import wires
 from vswitchctl.topology.routing import networks_of
@@ -28,6 +28,9 @@ MAX_ALLOWED_PAIRS = 20_000
 
 MAX_ROUTE_COPIES = 30_000
 """Maximum number of copies of static routes on one host. A router's first bridge does not count."""
+
+MAX_NETWORK_COPIES = 50_000
+"""Maximum product of the number of networks and the number of a host's bridges after its first bridge."""
 
 MAX_ACL_FLOWS = 1_000_000
 """Maximum number of flows that all ACLs of one topology may need on one host."""
@@ -97,6 +100,14 @@ def _measure_route_copies(topology: Topology) -> Usage:
     return Usage(max(host_copies.values()), ("routers", router_copies.most_common(1)[0][0], "routes"))
 
 
+def _measure_network_copies(topology: Topology) -> Usage:
+    """Count the pairs of a network and a further bridge on the host that has the most bridges."""
+    if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
+        return Usage()
+    bridges = Counter(node.host for node in topology.nodes.values() if type(node) is Bridge)
+    return Usage(len(topology.networks) * (max(bridges.values(), default=1) - 1), ("networks",))
+
+
 def _measure_allowed_pairs(topology: Topology) -> Usage:
     """Count the pairs of a further MAC address and an own IP address, for which port security has flows."""
     pairs = Counter[Path]()
@@ -143,6 +154,12 @@ LAYOUT_LIMITS = (
         _measure_route_copies,
         "the static routes of this topology need {:,} copies on further bridges of one host",
         "this router needs the most. Summarize its routes, or link its networks to fewer bridges",
+    ),
+    Limit(
+        MAX_NETWORK_COPIES,
+        _measure_network_copies,
+        "the networks of this topology need {:,} copies on further bridges of one host",
+        "one bridge can carry all networks. Use fewer bridges, or split the topology",
     ),
     Limit(
         MAX_ALLOWED_PAIRS,
