@@ -14,7 +14,7 @@ from vswitchctl.inventory.bpdus import BpduPort
 from vswitchctl.inventory.duplicate_macs import Duplicate, duplicates
 from vswitchctl.inventory.exhausted_ports import ExhaustedRouter
 from vswitchctl.model.connection_views import MacView
-from vswitchctl.model.derived_macs import derived_mac
+from vswitchctl.model.derived_macs import probe_mac
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink
@@ -56,11 +56,6 @@ REMEDY: Final = (
     "find the ports of the physical switches that are joined twice, and enable spanning tree there; until "
     "then 'storm' at the uplink limits what comes in: docs/policy.md, 'Limits'"
 )
-
-
-def probe_mac(topology: str, host: str) -> str:
-    """The MAC that a host sends probes from, and no machine."""
-    return derived_mac(topology, f"loop-probe::{host}")
 
 
 def suspects(found: Iterable[Duplicate], intent: Intent) -> frozenset[UplinkNetwork]:

@@ -44,3 +44,13 @@ def nat_host_mac(topology: str, network: str) -> str:
 def nat_hop_mac(topology: str, router: str, address: str) -> str:
     """The MAC of a next hop in packets of a router that have yet to be translated (NAT)."""
     return derived_mac(topology, f"nat::{router}::{address}")
+
+
+def probe_mac(topology: str, host: str) -> str:
+    """Return the source MAC address of the frames with which a host detects loops."""
+    return derived_mac(topology, f"loop-probe::{host}")
+
+
+def probe_target_mac(topology: str) -> str:
+    """Return the destination MAC address of loop probes. Nothing has this address, so switches flood them."""
+    return derived_mac(topology, "loop-probe")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from vswitchctl.compiler.protection import unprotected
 from vswitchctl.errors import Conflict
@@ -39,15 +39,24 @@ def machine_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
                 yield f"nodes/{name}: {vms.vif(VifKey(node.domain, renamed)).reason}"
 
 
-def lost_members(stored: Stored | None, after: Topology | None) -> Iterator[str]:
-    """For a plan: machines that joined a network by its name, and lose it. after: None for a destroy."""
+def lost_members(
+    stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
+) -> Iterator[str]:
+    """For a plan: machines that joined a network by its name, and lose it. after: None for a destroy.
+
+    `refused` holds the reason for each VM that the new topology refuses.
+    """
     if stored is None or stored.document is None:  # it has no members
         return
     nodes = () if after is None else after.nodes.values()
     left = {mac for node in nodes if isinstance(node, Vm) for mac in node.nics}
     for name, node in stored.topology.nodes.items():
         if isinstance(node, Vm) and name not in stored.declared.nodes and not left.issuperset(node.nics):
-            yield f"nodes/{name}: {node.description} joined by the network's name, and has no network then"
+            warning = (
+                f"nodes/{name}: {node.description} joined by the network's name, and has no network then"
+            )
+            reason = (refused or {}).get(f"nodes/{name}")
+            yield f"{warning}: {reason}" if reason else warning
 
 
 def limits_left_off(released: Collection[str], vms: VmFacts) -> Iterator[str]:

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 from openflow_apps.l2 import copies_to
 from openflow_apps.loop_probe import loop_probe
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.inventory.loops import UplinkNetwork, probe_mac
-from vswitchctl.model.derived_macs import derived_mac
+from vswitchctl.inventory.loops import UplinkNetwork
+from vswitchctl.model.derived_macs import probe_mac, probe_target_mac
 from vswitchctl.model.intent import Intent
 from vswitchctl.reconcile.loop import Loop
 
@@ -26,7 +26,7 @@ class LoopProbes:
             stored = intent.get(place.topology)
             tag = None if stored is None else stored.tags.get(place.network)
             if tag is not None:
-                nothing = derived_mac(place.topology, "loop-probe")
+                nothing = probe_target_mac(place.topology)
                 mac = probe_mac(place.topology, self._host)
                 frame = loop_probe(mac_number(mac), mac_number(nothing))
                 frames = copies_to([place.ofport], tag, frame)

@@ -34,6 +34,7 @@ from vswitchctl.model.topology import (
 from vswitchctl.model.vlan_interfaces import unlinked
 from vswitchctl.topology.free_addresses import Taken
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.reserved_macs import ReservedMacs
 
 OTHER_TENANT: Final = "another tenant has its MAC address; give the NIC another one"
 """Why a NIC is refused. It does not say which tenant: the owner of the network may read it."""
@@ -74,6 +75,7 @@ def _added(join: Latest[_Joined], stored: Stored, members: tuple[Member, ...]) -
     topology = stored.topology
     joined = join(
         *(topology.name, topology.nodes, topology.links, topology.networks, topology.hosts),
+        topology.routers,
         *(stored.zones, stored.meters, stored.home, members),
     )
     lines = {entity: stored.source(by) or "" for entity, by in joined.sources.items()}
@@ -140,13 +142,14 @@ def _joined(
     links: tuple[Link, ...],
     networks: Mapping[str, Network],
     hosts: Mapping[str, object],
+    routers: Mapping[str, object],
     zones: Mapping[str, int],
     meters: Mapping[str, int],
     home: str,
     members: tuple[Member, ...],
 ) -> _Joined:
     declared = Topology(name=name).model_copy(
-        update={"nodes": nodes, "links": links, "networks": networks, "hosts": hosts}
+        update={"nodes": nodes, "links": links, "networks": networks, "hosts": hosts, "routers": routers}
     )
     joining = _Joining(declared, home)
     for member in effective(members):
@@ -190,8 +193,12 @@ class _Joining:
         self._machines: dict[tuple[str, str], str] = {}
         self._macs: dict[str, list[tuple[str, str]]] = {}
         self._addresses = dict[tuple[str, str], str]()
+        self._reserved = ReservedMacs(declared, home)
+        self._allowed: dict[tuple[str, str | None], str] = {}
         for end, interface in declared.endpoints().items():
             self._take(end, interface, declared.endpoint_mac(end))
+            for pair in interface.allowed:
+                self._allowed[interface.network, pair.mac] = end
         for network, spec in declared.networks.items():
             if spec.gateway:
                 gateway = declared.gateway_mac(network)
@@ -245,6 +252,8 @@ class _Joining:
         self._take(end, interface, member.mac)
         node = node.model_copy(update={"interfaces": {**node.interfaces, member.mac: interface}})
         self.nodes[name] = node = with_trunk(node, self._declared.networks)  # type: ignore[assignment]
+        for other in self._trunked(member, group):
+            self._macs[member.mac].append((end, other))
         self._link(Link(ends=(end, bridge)), end, by)
         vlans = unlinked({name: node.interfaces}, {end: bridge}, ()) if interface.trunk else ()
         for ends in vlans:
@@ -278,14 +287,38 @@ class _Joining:
             self._machines[machine] = next(free, f"{tenant[:20]}-{member.domain}")
         return self._machines[machine]
 
+    def _trunked(self, member: Member, group: PortGroup | None) -> list[str]:
+        """Return the other networks that the NIC joins with its MAC address, as VLANs of its port group."""
+        if group is None or not group.trunk:
+            return []
+        tenant = self._declared.networks[member.network].tenant
+        return [
+            name
+            for name, network in self._declared.networks.items()
+            if network.tenant == tenant and network.vlan is not None and name != member.network
+        ]
+
+    def _reservations(self, mac: str, networks: Iterable[str]) -> Iterator[str]:
+        """Yield the reasons why no NIC in these networks may have the MAC address."""
+        remedy = "give the NIC another MAC address"
+        if int(mac[:2], 16) & 1 or mac == "00:00:00:00:00:00":
+            yield f"its MAC address is a multicast address or all zeros; {remedy}"
+        for network in networks:
+            if use := self._reserved.use(network, mac):
+                yield f"its MAC address is reserved for {use}; {remedy}"
+            if user := self._allowed.get((network, mac)):
+                yield f"its MAC address is among the 'allowed' addresses of '{user}'; {remedy}"
+
     def _problems(self, member: Member, network: Network) -> Iterator[str]:
         """Why a member is refused."""
+        group, policy = group_of(network, member.portgroup)
+        networks = (member.network, *self._trunked(member, policy))
+        yield from self._reservations(member.mac, networks)
         for end, other in self._macs.get(member.mac, ()):
-            if other == member.network:
+            if other in networks:
                 yield f"'{end}' has its MAC address; give the NIC another one"
             elif self._declared.networks[other].tenant != network.tenant:
                 yield OTHER_TENANT
-        group, policy = group_of(network, member.portgroup)
         if policy is None:
             remedy = one_of(group, network.portgroups, "there are")
             yield f"the network has no port group '{group}'; {remedy}"

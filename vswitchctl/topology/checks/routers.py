@@ -260,16 +260,3 @@ def _carried(subject: Subject, network: str, entries: Sequence[str], path: Path)
         listed = (name for name, node in topology.nodes.items() if isinstance(node, Bridge))
         remedy = f"link its Open vSwitch bridges directly ({', '.join(islice(listed, 4))})"
         yield Issue(path, message, remedy)
-
-
-def macs(subject: Subject) -> Iterator[Issue]:
-    """A gateway's MAC is unique; an endpoint with the same would get its packets."""
-    for placed in subject.interfaces:
-        network = placed.interface.network
-        if network not in subject.routers or network not in subject.topology.networks:
-            continue
-        gateway = subject.topology.gateway_mac(network)
-        pairs = [pair.mac for pair in placed.interface.allowed]
-        if gateway in (subject.topology.endpoint_mac(placed.end), *pairs):
-            message = f"MAC address {gateway} is that of the gateway of network '{network}'"
-            yield Issue(placed.path, message, "choose another")

@@ -1,0 +1,53 @@
+"""Checks that the file gives no reserved MAC address to an interface or a next hop."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from ipaddress import ip_address, ip_network
+
+from vswitchctl.model.topology import AllowedPair, Vm
+from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.reserved_macs import ReservedMacs
+from vswitchctl.topology.source import Path
+
+
+def unused(subject: Subject) -> Iterator[Issue]:
+    """Report each declared MAC address that is reserved in its network."""
+    topology = subject.topology
+    reserved = ReservedMacs(topology)
+    for placed in subject.interfaces:
+        interface = placed.interface
+        if interface.mac or isinstance(placed.node, Vm):
+            mac = topology.endpoint_mac(placed.end)
+            # `routers.routes` reports an interface that has the declared MAC address of a next hop.
+            use = reserved.derived_use(interface.network, mac)
+            if use is not None:
+                yield _issue((*placed.path, "mac") if interface.mac else placed.path, mac, use)
+        if interface.allowed:
+            yield from _allowed_pairs(reserved, interface.network, interface.allowed, placed.path)
+    for name, hops in reserved.next_hops.items():
+        for hop in hops:
+            if hop.mac is not None and (use := reserved.derived_use(name, hop.mac)):
+                macs = [route.mac for route in topology.routers[hop.router].routes]
+                yield _issue(("routers", hop.router, "routes", macs.index(hop.mac), "mac"), hop.mac, use)
+
+
+def _allowed_pairs(
+    reserved: ReservedMacs, network: str, pairs: Sequence[AllowedPair], path: Path
+) -> Iterator[Issue]:
+    """Report the reserved MAC addresses among `allowed`.
+
+    An interface that is allowed the IP address of a next hop may also be allowed the MAC address of that next
+    hop: the interface then shares a virtual IP (VRRP) with a router behind the uplink.
+    """
+    for number, pair in enumerate(pairs):
+        if pair.mac is None or (use := reserved.use(network, pair.mac)) is None:
+            continue
+        hop = reserved.next_hop(network, pair.mac)
+        ranges = (ip_network(other.ip) for other in pairs if other.ip is not None)
+        if hop is None or not any(ip_address(hop.address) in addresses for addresses in ranges):
+            yield _issue((*path, "allowed", number, "mac"), pair.mac, use)
+
+
+def _issue(path: Path, mac: str, use: str) -> Issue:
+    return Issue(path, f"MAC address {mac} is reserved for {use}", "choose another MAC address")

@@ -1,0 +1,104 @@
+"""The MAC addresses that the switch itself uses in a network, and that no endpoint may have. Pure.
+
+The compiler gives each of these addresses its own flows. An endpoint with the same address would receive
+packets that are meant for the gateway, the DHCP service or a next hop, or would cause duplicate flows.
+Validation and the admission of NICs that join by name both use this module. If you add a kind of MAC address
+to `model/derived_macs.py`, add it here as well.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from ipaddress import ip_network
+from typing import NamedTuple
+
+from vswitchctl.model import derived_macs
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.routing import RoutedSubnets, uplinks_of
+
+
+class NextHop(NamedTuple):
+    """The next hop of a route. `mac` is None unless the route declares the MAC address."""
+
+    router: str
+    address: str
+    mac: str | None
+
+    @property
+    def description(self) -> str:
+        return f"next hop {self.address} of router '{self.router}'"
+
+
+class ReservedMacs:
+    """An index of the reserved MAC addresses of a topology, which need not be valid.
+
+    The index of a network is built when the network is first queried.
+    """
+
+    def __init__(self, topology: Topology, home: str = "") -> None:
+        """`home` is the host of a topology that declares no hosts, if that host is known."""
+        self._topology = topology
+        self._hosts = tuple(topology.hosts) or (home,)
+        self._derived: dict[str, dict[str, str]] = {}
+
+    def use(self, network: str, mac: str) -> str | None:
+        """Return what a MAC address is used for in a network, or None if an endpoint may have it."""
+        hop = self.next_hop(network, mac)
+        return self.derived_use(network, mac) if hop is None else hop.description
+
+    def next_hop(self, network: str, mac: str) -> NextHop | None:
+        """Return the next hop in the network for which a route declares this MAC address."""
+        return self._declared_hops.get((network, mac))
+
+    def derived_use(self, network: str, mac: str) -> str | None:
+        """Return the use of a MAC address that vswitchctl derives for the network, or else None."""
+        if not mac.startswith(derived_macs.DERIVED) or network not in self._topology.networks:
+            return None
+        if network not in self._derived:
+            self._derived[network] = dict(self._derive(network))
+        return self._derived[network].get(mac)
+
+    @cached_property
+    def next_hops(self) -> Mapping[str, list[NextHop]]:
+        """The next hops of all routes, by the network that they are in."""
+        hops = defaultdict[str, list[NextHop]](list)
+        for name, router in self._topology.routers.items():
+            if not router.routes:
+                continue
+            subnets = RoutedSubnets(self._topology, router)
+            for address, mac in dict.fromkeys((route.via, route.mac) for route in router.routes):
+                for network, _ in subnets.around(ip_network(address))[:1]:
+                    hops[network].append(NextHop(name, address, mac))
+        return dict(hops)
+
+    @cached_property
+    def _declared_hops(self) -> Mapping[tuple[str, str], NextHop]:
+        return {
+            (network, hop.mac): hop for network, hops in self.next_hops.items() for hop in hops if hop.mac
+        }
+
+    def _derive(self, network: str) -> Iterator[tuple[str, str]]:
+        """Yield each derived MAC address of a network together with its use."""
+        topology, spec = self._topology, self._topology.networks[network]
+        uplinks = uplinks_of(topology, network)
+        if spec.gateway:
+            yield topology.gateway_mac(network), f"the gateway of network '{network}'"
+            for uplink in uplinks:
+                use = f"the gateway of network '{network}' on the LAN behind '{uplink}'"
+                yield topology.lan_gateway_mac(network, uplink), use
+        if spec.dhcp is not None:
+            yield topology.service_mac(network), f"the DHCP and DNS service of network '{network}'"
+        if any(router.outside == network for router in topology.routers.values()):
+            yield topology.nat_host_mac(network), f"NAT into network '{network}'"
+        for hop in self.next_hops.get(network, ()):
+            if hop.mac is None:
+                yield topology.next_hop_mac(network, hop.address), hop.description
+            if topology.routers[hop.router].outside == network:
+                yield topology.nat_hop_mac(hop.router, hop.address), f"NAT towards {hop.description}"
+        if uplinks:
+            use = f"the probes that detect loops behind the uplinks of network '{network}'"
+            yield derived_macs.probe_target_mac(topology.name), use
+            for host in self._hosts:
+                yield derived_macs.probe_mac(topology.name, host), use
