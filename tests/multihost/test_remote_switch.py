@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.daemon.external_app import restart_with_faulty_app
 from tests.support.daemon.stack import Stack, machine, run, until
 from tests.support.switch.remote_ovs import DATABASE, Authority, RemoteOvs
 
@@ -163,6 +164,32 @@ def test_a_device_far_away_is_in_the_network_and_held_to_its_limits(home: Home) 
 
     home.away.ofctl("del-flows", "tor1")
     until(lambda: ping("web1", "10.1.0.50"), "flows that somebody deletes there come back")
+
+
+def test_a_topology_that_does_not_compile_stops_no_other_on_the_switch(home: Home, tmp_path: Path) -> None:
+    environment, faults = dict(home.env), tmp_path / "packages"
+    other_file = tmp_path / "other.yaml"
+    tor2 = switch(openflow=f"ssl:{AWAY}:6654")
+    other = {"name": "other", "hosts": {"hv1": {"address": "192.0.2.1"}}, "nodes": {"tor2": tor2}}
+    home.declare(topology(switch()))
+    restart_with_faulty_app(home, faults)
+    until(lambda: ping("web1", "10.1.0.50"), "the server answers")
+    (faults / "raise-tor1").touch()
+    try:
+        home.cli("restart")
+        until(lambda: "the demo app fails" in home.get("/topologies")[0]["reason"], "net reports the error")
+        other_file.write_text(json.dumps(other))
+        home.apply(other_file)
+        assert "tor2" in home.away.vsctl("list-br").split()
+        until(lambda: ping("web1", "10.1.0.50"), "the faulty topology still forwards")
+        findings = home.json("doctor", code=1)
+        assert [view["topology"] for view in findings if view["check"] == "compiler"] == ["net"]
+        home.cli("destroy", "other", "--yes")
+    finally:
+        home.kill_daemon()
+        home.env = environment
+        home.cli("up")
+    until(lambda: home.in_sync("net"), "net compiles without the app")
 
 
 def test_what_is_not_known_of_it_is_said(home: Home) -> None:

@@ -70,7 +70,7 @@ class Host:
         self.store = store
         self.planner = Planner(store.read, loop, apps, store.hosts)
         self.acl_log = log
-        self._doctor = doctor
+        self._doctor, self._loop_lock = doctor, loop.lock
         running = Operations(loop, log.journal)
         self.operations = Everywhere(host, running, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, log.journal)
@@ -92,6 +92,8 @@ class Host:
     def doctor(self) -> tuple[FindingView, ...]:
         """Diagnose this host; a check that could not run is a finding, too."""
         found = self._doctor()
+        if self._loop_lock.hang() is not None:  # The remaining checks use the drivers of the loop.
+            return found
         try:
             found = (*found, *self.vms.findings())
             seen = self.switch_state.mac_faults()

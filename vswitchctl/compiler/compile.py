@@ -7,7 +7,7 @@ object in the intent database's replica and in the drivers. So a changed rule co
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -22,6 +22,7 @@ from vswitchctl.compiler.migration_ports import between_hosts
 from vswitchctl.compiler.network_services import ServiceCompiler
 from vswitchctl.compiler.owners import Owners
 from vswitchctl.compiler.queues import QueueCompiler
+from vswitchctl.compiler.shared_faults import find_culprit
 from vswitchctl.compiler.switch_plan import Numbered, Site
 from vswitchctl.compiler.switching import SwitchCompiler, covered, numbered_ports, unnumbered
 from vswitchctl.compiler.underlay import UnderlayCompiler
@@ -289,28 +290,45 @@ class Compiler:
         self._underlays = UnderlayCompiler(apps)
         self._same_ends, self._same_tunnels = Steady[tuple[TunnelEnds, ...]](), Steady[HostTunnels]()
         self._tunnels = Latest(host_tunnels)
+        self._ends: tuple[TunnelEnds, ...] = ()
+
+    def find_culprit(self, facts: Facts, age: Callable[[TunnelEnds], tuple[bool, ...]]) -> str | None:
+        """Return the topology that made the last `compile` fail in what all topologies share."""
+        return find_culprit(self._apps, self._ends, facts, age)
 
     @without_collecting
     def compile(
-        self, intent: Intent, facts: Facts, beside: Iterable[TunnelEnds] = (), keep: str = ""
+        self,
+        intent: Intent,
+        facts: Facts,
+        beside: Iterable[TunnelEnds] = (),
+        keep: str = "",
+        begin: Callable[[str], None] = lambda _: None,
+        with_underlay: bool = True,
     ) -> DesiredState:
         """The desired state of the host: the union of its topologies, and the underlay of their tunnels.
 
         Topologies cannot claim the same device. beside: tunnels of further topologies. keep: a topology that
-        may come back into the intent: its flows are cached until then.
+        may come back into the intent: its flows are cached until then. `begin` is called with the name of a
+        topology before work on that topology, and with an empty name before work on what all of them share.
         """
         self._compilers = {
             name: self._compilers.get(name) or TopologyCompiler(self._apps)
             for name in sorted({*intent, *({keep} & self._compilers.keys())})
         }
-        topologies = [
-            (compiler, intent[name]) for name, compiler in self._compilers.items() if name in intent
-        ]
-        needed = (compiler.ends(stored, facts) for compiler, stored in topologies)
-        ends = self._same_ends(tuple(sorted([*beside, *filter(None, needed)])))
+
+        def topologies() -> Iterator[tuple[TopologyCompiler, Stored]]:
+            for name, compiler in self._compilers.items():
+                if name in intent:
+                    begin(name)
+                    yield compiler, intent[name]
+            begin("")
+
+        needed = (compiler.ends(stored, facts) for compiler, stored in topologies())
+        self._ends = ends = self._same_ends(tuple(sorted([*beside, *filter(None, needed)])))
         tunnels = self._same_tunnels(self._tunnels(ends, facts.devices))
-        parts = [compiler.compile(stored, facts, tunnels) for compiler, stored in topologies]
-        if ends:
+        parts = [compiler.compile(stored, facts, tunnels) for compiler, stored in topologies()]
+        if ends and with_underlay:
             parts.append(self._underlays.compile(ends, facts))
         return DesiredState(
             netlink=self._netlink(*(part.netlink for part in parts)),

@@ -14,6 +14,7 @@ from vswitchctl.doctor import findings
 from vswitchctl.doctor.echo import echoes
 from vswitchctl.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
 from vswitchctl.doctor.limits import full_interface
+from vswitchctl.doctor.reconcile import compile_findings, hang_findings
 from vswitchctl.doctor.switch_facts import switch_facts
 from vswitchctl.doctor.underlay import sizes
 from vswitchctl.drivers.conntrack.zone_limits import limits_of
@@ -87,6 +88,15 @@ class Doctor:
 
     def __call__(self) -> tuple[FindingView, ...]:
         """Diagnose this host; a check that could not run is a finding, too."""
+        loop = self._loop
+        try:
+            with loop.lock:  # This waits until the current pass has ended or counts as hanging.
+                pass
+        except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
+            return *hang_findings(loop), *compile_findings(loop), *diagnose_alone(self._settings, "")
+        return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
+
+    def _host_findings(self) -> tuple[FindingView, ...]:
         loop = self._loop
         domains = ObservedDomains() if loop.domains is None else loop.domains.read()
         reads = FactSources(

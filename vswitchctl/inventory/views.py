@@ -13,7 +13,7 @@ from vswitchctl.model.hosts import Report
 from vswitchctl.model.intent import Stored, nodes_at
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.plan import Action, Change
-from vswitchctl.model.state import DesiredState, Facts, Owner
+from vswitchctl.model.state import DesiredState, Facts, Owner, whole_topology
 from vswitchctl.model.topology import link_name, split_end
 from vswitchctl.model.views import (
     ChangeView,
@@ -70,9 +70,10 @@ class Statuses:
         return own_state if remote_state is None else worst_state((own_state, remote_state))
 
     def _own(self, owner: Owner) -> State:
-        if self._last.stale:
-            return Status.STALE, self._last.stale
         outcome = self._last.outcomes.get(owner.topology)
+        fault = None if outcome is None else outcome.failures.get(whole_topology(owner.topology))
+        if self._last.stale or fault:
+            return Status.STALE, self._last.stale or f"the topology {fault}"
         if outcome is None:
             return Status.APPLYING, "not reconciled yet"
         if owner in outcome.failures:
@@ -97,7 +98,7 @@ class Statuses:
     def uncertain(self, topology: str) -> AbstractSet[str] | None:
         """The entities of a topology that may be other than in sync; None where all may be."""
         outcome = self._last.outcomes.get(topology)
-        if self._last.stale or outcome is None:
+        if self._last.stale or outcome is None or whole_topology(topology) in outcome.failures:
             return None
         owners = chain(outcome.failures, outcome.pending, outcome.remarks, self._elsewhere)
         return {owner.entity for owner in owners if owner.topology == topology}
@@ -131,7 +132,7 @@ def _topology_status(stored: Stored, outcome: Outcome | None, stale: str) -> tup
         return Status.APPLYING, ""
     for status, reasons in ((Status.FAILED, outcome.failures), (Status.PENDING, outcome.pending)):
         if reasons:
-            owner, reason = min(reasons.items())
+            owner, reason = min(reasons.items(), key=lambda item: (item[0].entity != "topology", item))
             suffix = f" (and {len(reasons) - 1} more)" if len(reasons) > 1 else ""
             return status, f"{owner.entity}: {reason}{suffix}"
     return Status.IN_SYNC, ""

@@ -43,6 +43,11 @@ class Owner(NamedTuple):
         return f"{OWNER_PREFIX}{self.topology}/{self.entity}"
 
 
+def whole_topology(name: str) -> Owner:
+    """Return the owner of a failure that concerns all entities of a topology."""
+    return Owner(name, "topology")
+
+
 @lru_cache(maxsize=65536)
 def parse_owner(text: str) -> Owner | None:
     """'two-tenants/nodes/web1' -> Owner('two-tenants', 'nodes/web1'); None where it is not such a text."""
@@ -461,6 +466,7 @@ class DesiredState:
     services: namespace -> the DHCP and DNS service that runs there.
     answered: gateways on physical LANs that this host answers for. lan_uplinks: port -> bridge and uplink, in
     order, and their topology, of uplinks to LANs of several hosts.
+    faults: topology -> why it does not compile. Such a topology is held as it is (`reconcile/held.py`).
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)
@@ -477,6 +483,7 @@ class DesiredState:
     answered: frozenset[AnsweredGateway] = frozenset()
     lan_uplinks: dict[PortKey, tuple[str, str, str]] = field(default_factory=dict)
     services: Mapping[str, ServiceSpec] = field(default_factory=dict)
+    faults: Mapping[str, str] = field(default_factory=dict)
 
     def answers_for(self, topology: str, network: str) -> bool:
         """Whether this host answers for a network's gateway on its physical LAN."""

@@ -6,30 +6,41 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.errors import InternalError
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs, PortKey, carries_tunnels
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.topology.sharing import sharing
 
+_REMEDY = "nothing was changed; report this defect of vswitchctl or of an installed app"
+
 
 def desired_with(loop: Loop, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
     """The desired state; ports that are not there yet have the numbers that they will request.
 
-    Hold the loop's lock.
+    Hold the loop's lock. Raises InternalError if the candidate does not compile, or makes another topology
+    fail. A topology that already fails without the candidate is no obstacle.
 
     The loop's own compiler caches what the candidate does not change: so this costs what it changes.
     """
-    intent = {name: one for name, one in loop.store.read().items() if one.concerns(loop.host)}
-    known = intent.get(candidate.topology.name)
+    stored = {name: one for name, one in loop.store.read().items() if one.concerns(loop.host)}
+    known = stored.get(candidate.topology.name)
     if known is not None:
         candidate = replace(candidate, topology=sharing(candidate.topology, known.topology))
-    intent[candidate.topology.name] = candidate
+    intent = {**stored, candidate.topology.name: candidate}
     loop.state.expect(candidate.topology.name)
     desired = loop.state.compile(intent, ovs, netlink)
-    if not desired.pending:
-        return desired
-    numbers = dict(_numbers(desired, ovs.ofports))
-    return loop.state.compile(intent, replace(ovs, ofports={**ovs.ofports, **numbers}), netlink)
+    if desired.pending:
+        ovs = replace(ovs, ofports={**ovs.ofports, **dict(_numbers(desired, ovs.ofports))})
+        desired = loop.state.compile(intent, ovs, netlink)
+    name = candidate.topology.name
+    if name in desired.faults:
+        raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
+    broken = desired.faults.keys() - loop.current()[0].desired.faults.keys()
+    if broken and (broken := broken - loop.state.compile(stored, ovs, netlink).faults.keys()):
+        other = min(broken)
+        raise InternalError(f"with this change, topology '{other}' {desired.faults[other]}", _REMEDY)
+    return desired
 
 
 def _numbers(desired: DesiredState, known: Mapping[PortKey, int]) -> Iterator[tuple[PortKey, int]]:

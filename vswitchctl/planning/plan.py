@@ -119,7 +119,8 @@ class Planner:
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
         joined = shared_lan_warnings(document.topology, intent.get(document.topology.name))
         known = intent.get(document.topology.name)
-        machines = *machine_warnings(declared, host.facts.vms), *lost_members(known, candidate.topology)
+        lost = lost_members(known, candidate.topology, candidate.refused)
+        machines = *machine_warnings(declared, host.facts.vms), *lost
         warnings = (*view.warnings, *joined, *machines)
         former = known.declared if known is not None else None
         chosen = changed_addresses(candidate.declared, former)
@@ -204,12 +205,21 @@ class Planner:
         """What the tunnels of all other topologies need of this host."""
         return [ends for ends in self._loop.current()[0].desired.ends if ends.owner.topology != name]
 
+    def _underlay_without(self, name: str, facts: Facts) -> DesiredState:
+        """Return the underlay that remains without a topology."""
+        try:
+            return UnderlayCompiler(self._apps).compile(self._beside(name), facts)
+        except Exception:
+            if not self._loop.current()[0].desired.faults:
+                raise
+            return DesiredState()  # The loop reports this error, and a destroy may be the remedy.
+
     def plan_destroy(self, name: str) -> PlanView:
         """What a destroy would do now. Raises NotFound."""
         with self._loop.lock:
             stored = find(self._read(), name)
             host = self._observed()
-            left = UnderlayCompiler(self._apps).compile(self._beside(name), host.facts)
+            left = self._underlay_without(name, host.facts)
             view = machine_view(
                 self._loop, stored, left, host.netlink, host.ovs, flows=False, vms=host.facts.vms
             )

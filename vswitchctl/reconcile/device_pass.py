@@ -12,9 +12,10 @@ from vswitchctl.logs import about
 from vswitchctl.model.host_device import host_port_peer
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.plan import Action, Change, Failure, Kind
-from vswitchctl.model.state import Owner, PortKey, Remark
+from vswitchctl.model.state import Owner, PortKey, Remark, whole_topology
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.flow_pass import FlowPass
+from vswitchctl.reconcile.held import without_held_pairs
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Outcome, outcomes
 from vswitchctl.reconcile.plan import WiringPlan, cuts_off, leaving_first, under_ports
@@ -28,6 +29,9 @@ OFPORT_WAIT = scaled(10.0)
 
 REMOVAL_WAIT = scaled(60.0)
 """Seconds for Open vSwitch to take ports down: about 14 ms each on the userspace datapath."""
+
+SERVICE_TIMEOUT = scaled(0.5)
+"""Seconds that each DHCP service may add to a pass before the pass counts as hanging."""
 
 
 def split(changes: Iterable[Change], is_first: Callable[[Change], bool]) -> tuple[list[Change], list[Change]]:
@@ -97,7 +101,11 @@ class DevicePass:
         )
         self.netlink = self._state.read_netlink(self.ovs)
         self.desired = self._state.compile(self._intent, self.ovs, self.netlink)
-        return self._state.plan(self.desired.netlink, self.desired.ovs, self.netlink, self.ovs)
+        return self._compare()
+
+    def _compare(self) -> WiringPlan:
+        plan = self._state.plan(self.desired.netlink, self.desired.ovs, self.netlink, self.ovs)
+        return without_held_pairs(plan, self.desired) if self.desired.faults else plan
 
     def add(self) -> None:
         """Add and change devices, then ports, and let Open vSwitch number them.
@@ -139,6 +147,7 @@ class DevicePass:
         if underlays or hosts:
             self._plan()
         if self._state.services is not None:
+            self._state.lock.progress("starting DHCP services", SERVICE_TIMEOUT * len(self.desired.services))
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
@@ -207,9 +216,13 @@ class DevicePass:
 
     def remove(self) -> None:
         """Remove what is no longer declared: ports and bridges, then links and namespaces."""
-        before, ovs = self._before, self._state.ovs
+        faults, ovs = self.desired.faults, self._state.ovs
+        # A topology may fail only once its new ports have numbers. It then keeps its old devices, too.
+        before = self._compare() if faults else self._before
         if self._state.services is not None:
-            self._state.services.retire(self.desired.services)
+            namespaces = self.desired.netlink.namespaces.items() if faults else ()
+            held = (name for name, spec in namespaces if spec.owner.topology in faults)
+            self._state.services.retire({*self.desired.services, *held})
         self._apply("underlay to remove", self._apply_underlays, before.underlay_down)
         self._apply("ports and bridges to remove", ovs.apply, before.ovs_down)
         is_held = any(self._is_held(change) for change in before.ovs_down)
@@ -219,11 +232,15 @@ class DevicePass:
         )
         if is_held and returns:
             # No device changes to a Linux bridge while it is a port of the kernel's datapath.
-            ovs.wait_applied(REMOVAL_WAIT)
+            self._await_removals()
         self._apply("links and namespaces to remove", self._state.netlink.apply, before.netlink_down)
         if is_held and not returns:
             # ovs-vswitchd removes its ports meanwhile. A bridge's own device exists until it has.
-            ovs.wait_applied(REMOVAL_WAIT)
+            self._await_removals()
+
+    def _await_removals(self) -> None:
+        self._state.lock.progress("waiting for Open vSwitch to delete ports", REMOVAL_WAIT)
+        self._state.ovs.wait_applied(REMOVAL_WAIT)
 
     def _is_held(self, change: Change) -> bool:
         """Whether ovs-vswitchd has a device to release. A TAP that is gone needs no wait."""
@@ -275,10 +292,13 @@ class DevicePass:
         # An outside system's reason says more than "not there", also while a retry is due.
         kept = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
         failures |= {owner: kept[owner] for owner in failures.keys() & kept.keys() - self._tried}
-        wrong = {**self._failures, **self._flows.failures}
+        faults = {whole_topology(name): reason for name, reason in self.desired.faults.items()}
+        wrong = {**self._failures, **self._flows.failures, **faults}
         failures |= wrong
         self.overtaken = overtaken(self._attempted, after) - wrong.keys()
-        self._backoff.note(failures.keys(), self._tried, self.overtaken)
-        faults = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)
-        degraded = {owner: Remark("in-sync", "; ".join(fault)) for owner, fault in faults if fault}
+        # The compiler is tried in each pass, so its back-off ends when a topology compiles again.
+        tried = self._tried | {whole_topology(name) for name in last}
+        self._backoff.note(failures.keys(), tried, self.overtaken)
+        bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)
+        degraded = {owner: Remark("in-sync", "; ".join(fault)) for owner, fault in bonds if fault}
         return outcomes(self._intent, last, failures, pending, {**degraded, **self.desired.remarks})

@@ -15,7 +15,7 @@ from vswitchctl.model.meter import MeterTable
 from vswitchctl.model.state import DesiredState, Owner
 from vswitchctl.pipeline.cookies import rule_number, without_rule
 from vswitchctl.pipeline.tables import RULE_TABLES
-from vswitchctl.pipeline.zones import ZoneUse
+from vswitchctl.pipeline.zones import ZoneUse, zone_uses
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.passes import Doings, diff
 from vswitchctl.reconcile.protocol import Begin, Ovs
@@ -32,7 +32,16 @@ AT_ONCE = 8
 class FlowPass:
     """Brings the flows and meters of a host's bridges to their desired state."""
 
-    def __init__(self, openflow: OpenFlowDriver, replica: FlowReplica, zones: Zones, begin: Begin) -> None:
+    def __init__(
+        self,
+        openflow: OpenFlowDriver,
+        replica: FlowReplica,
+        zones: Zones,
+        begin: Begin,
+        on_step: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        """`on_step` is called with a description before each step that waits for a bridge."""
+        self._on_step = on_step
         self.replica = replica
         self.doings = Doings()
         self.failures: dict[Owner, str] = {}
@@ -83,12 +92,40 @@ class FlowPass:
 
     def _reach(self, timeout: float) -> None:
         """Wait for sessions with all bridges, and learn which zones they use."""
-        self._openflow.connect(self._there)
-        self.replica.keep(self._there)
-        for bridge, error in self._openflow.reach_all(self._there, timeout).items():
+        bridges = [*self._there, *self._held_without_flows()]
+        self._openflow.connect(bridges)
+        self.replica.keep(bridges)
+        for bridge, error in self._openflow.reach_all(bridges, timeout).items():
             self._is_silent(bridge, error)
-        for bridge in self._answering():
-            self._on(bridge, self._look)
+        for bridge in bridges:
+            if bridge not in self._unanswered:
+                self._on(bridge, self._look)
+
+    def _held(self) -> list[str]:
+        """Return the bridges of topologies that do not compile."""
+        faults, bridges = self._desired.faults, self._desired.ovs.bridges
+        if not faults:
+            return []
+        return [name for name in self._existing & bridges.keys() if bridges[name].owner.topology in faults]
+
+    def _held_without_flows(self) -> list[str]:
+        """Return the held bridges whose flows are left alone. They still need a session for packet-ins."""
+        return [bridge for bridge in self._held() if bridge not in self._desired.flows]
+
+    def _keep_held_zones_closed(self) -> None:
+        """Give no interface a conntrack zone that the flows of a held bridge still use."""
+        for held in self._held():
+            if held in self._unanswered:  # `_old_users` names this bridge.
+                continue
+            used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
+            for bridge, uses in list(self._handover.waiting.items()):
+                if bridge != held and any(zone in used for zone, _ in uses):
+                    del self._handover.waiting[bridge]
+                    topology = self._desired.ovs.bridges[held].owner.topology
+                    reason = (
+                        f"a conntrack zone is still used by topology '{topology}', which does not compile"
+                    )
+                    self._bridge_failed(bridge, reason)
 
     def _plan(self, desired: DesiredState, existing: Collection[str]) -> None:
         self._desired = desired
@@ -110,6 +147,7 @@ class FlowPass:
                 continue  # raises what one of them raised
 
     def _on(self, bridge: str, do: Callable[[str], None]) -> None:
+        self._on_step(f"waiting for bridge '{bridge}'")
         try:
             do(bridge)
         except RetryableError as error:
@@ -269,6 +307,8 @@ class FlowPass:
 
         Comes after removals, so that bridges which go have taken the old interface's flows with them.
         """
+        if self._handover.waiting:
+            self._keep_held_zones_closed()
         waiting = sorted(self._handover.waiting)
         if not waiting:
             return

@@ -33,8 +33,10 @@ from vswitchctl.model.state import (
     UnderlaySpec,
     carries_tunnels,
 )
+from vswitchctl.reconcile.containment import ContainedCompiler
 from vswitchctl.reconcile.plan import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.protocol import Netlink, Ovs
+from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
 
 NOTHING = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
@@ -138,6 +140,7 @@ class HostState:
         host: str = "",
         tunnel_routes: TunnelRoutes | None = None,
         services: ServiceDriver | None = None,
+        hang_timeout: float = HANG_TIMEOUT,
     ) -> None:
         """host: its name, which decides what of a topology is done here; '' where there is but one.
 
@@ -156,7 +159,8 @@ class HostState:
         self.underlays: Mapping[str, UnderlaySpec] = {}
         """As declared in the last finished pass."""
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
-        self._compiler = compiler
+        self.lock = WatchedLock(hang_timeout)
+        self._compiler = ContainedCompiler(compiler, self._compiling)
         self._system_datapath = system_datapath
         self._facts, self._vms = Latest(Facts), Latest(vm_facts)
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
@@ -171,6 +175,14 @@ class HostState:
         """See `network_states`."""
         self._odd = (frozenset[str](), frozenset[str]())
         self._expected = "", 0.0
+
+    def remember(self, desired: DesiredState) -> None:
+        """Record the desired state of a finished pass."""
+        self.underlays = desired.netlink.underlays
+        self._compiler.remember(desired)
+
+    def _compiling(self, topology: str) -> None:
+        self.lock.progress(f"compiling topology '{topology}'" if topology else "compiling the underlay")
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
         """The kernel's devices, and underlays as the kernel and Open vSwitch have them. Raises ApplyError."""
@@ -220,7 +232,9 @@ class HostState:
             heard = {port: marks - self.stopped for port, marks in heard.items()}
         facts = replace(self.facts(ovs, netlink), heard=heard, used=self.uses.known)
         keep = self._expected[0] if time.monotonic() < self._expected[1] else ""
-        return self._with_members(self._compiler.compile(intent, facts, keep=keep), intent)
+        desired = self._compiler.compile(intent, facts, netlink, ovs, keep)
+        self.lock.progress("comparing the host with the topologies")
+        return self._with_members(desired, intent)
 
     def _with_members(self, desired: DesiredState, intent: Intent) -> DesiredState:
         """With the states of networks in libvirt, and of NICs that named one and were refused."""

@@ -31,6 +31,7 @@ from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher
 from vswitchctl.reconcile.protocol import IntentStore, Progress
 from vswitchctl.reconcile.remote.switches import RemoteSwitches
 from vswitchctl.reconcile.reused_zones import Zones
+from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
 
 SETTLE: Final = scaled(5.0)
@@ -101,7 +102,7 @@ class Loop:
         self.replica = replica or FlowReplica(openflow)
         self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
         """Datapath -> when its last temporary bridge was asked, and what it accepted: `rehearsal.py`."""
-        self.lock = threading.RLock()
+        self.lock = state.lock
         self._query_timeout = query_timeout
         self._wake = threading.Condition()
         self._dirty = True
@@ -111,6 +112,8 @@ class Loop:
         self._known: Intent = {}
         self._step = PassStep()
         self._pass = Pass()
+        self._hanging: Pass | None = None
+        """While the loop hangs, this is the last pass, marked as stale."""
         self._outcomes: Mapping[str, Outcome] = {}
         self._begun = 0
         self._watchers: tuple[Watcher, ...] = ()
@@ -144,7 +147,7 @@ class Loop:
     def current(self) -> tuple[Pass, PassStep]:
         """The last finished pass and the step of the one under way."""
         with self._wake:
-            return self._pass, self._step
+            return self._hanging or self._pass, self._step
 
     def begun(self) -> int:
         """The number of the latest pass that has begun; what is stored after that is seen by the next."""
@@ -154,12 +157,17 @@ class Loop:
     def wait(self, seen: tuple[Pass, PassStep], timeout: float) -> tuple[Pass, PassStep]:
         """Block until something differs from what was seen, or for `timeout` seconds."""
         with self._wake:
-            self._wake.wait_for(lambda: (self._pass, self._step) != seen or self._stopping, timeout)
-            return self._pass, self._step
+            self._wake.wait_for(lambda: self.current() != seen or self._stopping, timeout)
+            return self.current()
 
     def at(self, bridge: str) -> Loop:
         """The loop that manages a bridge: this one, or that of a remote switch."""
         return (None if self.remote is None else self.remote.at(bridge)) or self
+
+    def hangs(self) -> dict[str, Activity]:
+        """Return what hangs, for this host and for each of its remote switches whose loop hangs."""
+        loops = (self, *(() if self.remote is None else self.remote.loops()))
+        return {loop.host: hang for loop in loops if (hang := loop.lock.hang()) is not None}
 
     def ofports(self) -> Mapping[PortKey, int]:
         """Our ports' OpenFlow numbers: read now on this host, elsewhere as last seen. Raises Unreachable."""
@@ -203,6 +211,7 @@ class Loop:
         The next pass may change the result: hold `lock`, or take a copy under it.
         """
         with self.held():
+            self.lock.progress()
             return self.replica.flows(bridge)
 
     def meters(self, bridge: str) -> ObservedMeters:
@@ -233,8 +242,24 @@ class Loop:
 
     def run(self) -> None:
         """Reconcile until `stop`. Runs in a thread of its own."""
-        while self._await_work():
-            self.reconcile()
+        with watchdog(self.lock, self.host, self._report_hang):
+            while self._await_work():
+                self.reconcile()
+
+    def _report_hang(self, reason: str) -> None:
+        """Stop reporting topologies as in sync. An empty reason means that the hang has ended."""
+        with self._wake:
+            last = self._pass
+            self._hanging = replace(last, stale=reason) if reason else None
+            self._wake.notify_all()
+        if not reason:
+            self.mark()  # The next pass reports the status again.
+            return
+        for name, outcome in last.outcomes.items():
+            if not outcome.gone:
+                self.store.report(name, outcome.generation, "failed", reason)
+        for watcher in self._watchers:
+            watcher.hangs()
 
     def _await_work(self) -> bool:
         with self._wake:
@@ -250,18 +275,22 @@ class Loop:
     def reconcile(self) -> Pass:
         """Run one pass. Never raises for what is outside: the result has the reason."""
         started = time.monotonic()
-        with self.lock:
+        self.lock.acquire(outlast_hang=True)
+        try:
             with self._wake:
                 self._begun = self._pass.number + 1
-            try:
-                done, doings = self._pass_once()
-            except VswitchctlError as error:
-                LOG.warning("cannot reconcile now: %s", error)
-                done, doings = replace(self._pass, stale=str(error), changes=0), Doings()
+            done, doings = self._pass_once()
+            self.state.remember(done.desired)
+        except VswitchctlError as error:
+            LOG.warning("cannot reconcile now: %s", error)
+            done, doings = replace(self._pass, stale=str(error), changes=0), Doings()
+        finally:
+            self.lock.release()
         before = self._pass
         self._publish(replace(done, seconds=time.monotonic() - started))
-        for watcher in self._watchers:
-            watcher.passed(before, self._pass, doings)
+        with self.lock.watching("reporting the result of a pass"):
+            for watcher in self._watchers:
+                watcher.passed(before, self._pass, doings)
         return self._pass
 
     def _pass_once(self) -> tuple[Pass, Doings]:
@@ -276,7 +305,7 @@ class Loop:
             self._backoff.forget(name)  # so that it is retried at once
         if self.remote is not None:
             self.remote.follow(whole)
-        flows = FlowPass(self.openflow, self.replica, self.zones, self._begin)
+        flows = FlowPass(self.openflow, self.replica, self.zones, self._begin, self.lock.progress)
         devices = DevicePass(self.state, flows, self._backoff, self._begin, intent)
         devices.add()
         flows.correct(devices.desired, devices.ovs.owned.bridges)
@@ -328,11 +357,12 @@ class Loop:
         with self._wake:
             changes = self._step.total + done.changes
             self._pass = replace(done, number=self._pass.number + 1, changes=changes)
-            self.state.underlays = done.desired.netlink.underlays
+            self._hanging = None
             self._step = PassStep()
             self._wake.notify_all()
 
     def _begin(self, name: str, more: int) -> Progress:
+        self.lock.progress(f"applying changes ({name})")
         with self._wake:
             self._step = step = PassStep(self._step.done, self._step.total + more, name)
             self._wake.notify_all()
@@ -341,6 +371,7 @@ class Loop:
         return self._advance
 
     def _advance(self, count: int) -> None:
+        self.lock.progress()
         with self._wake:
             self._step = PassStep(self._step.done + count, self._step.total, self._step.name)
             self._wake.notify_all()

@@ -154,3 +154,6 @@ class Watcher:
 
     def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
         """A pass has ended, and `current` returns it."""
+
+    def hangs(self) -> None:
+        """The loop has begun to hang. Unlike the other methods, it runs in the watchdog's thread."""

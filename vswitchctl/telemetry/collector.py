@@ -104,6 +104,7 @@ class Collector:
 
     def _daemon(self) -> Iterator[Metric]:
         waiting, pushed_out = self._loop.openflow.waiting_packets()
+        yield _single(metric_families.HANGING, float(bool(self._loop.hangs())))
         yield _single(metric_families.SWITCH_READS, self._counters.reads)
         yield _single(metric_families.DIRTY_BRIDGES, self._loop.replica.dirty())
         yield _single(metric_families.OPERATIONS, self._operations())

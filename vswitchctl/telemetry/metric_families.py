@@ -116,6 +116,12 @@ PASSES = Family(
     ("result",),
     "Passes: unchanged, changed, failed (something was refused), stale (the host could not be read)",
 )
+HANGING = Family(
+    "vswitchctl_reconcile_hanging",
+    "gauge",
+    (),
+    "1 while the reconcile loop of the host or of a remote switch hangs",
+)
 FLOW_MODS = Family("vswitchctl_flow_mods_total", "counter", (), "Flows sent to switches, to add or remove")
 SWITCH_READS = Family("vswitchctl_switch_reads_total", "counter", (), "Reads of a bridge's counters")
 DIRTY_BRIDGES = Family("vswitchctl_dirty_bridges", "gauge", (), "Bridges with flows to be read again")
@@ -174,7 +180,7 @@ FAMILIES: tuple[Family, ...] = (
     UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,
     RULE_DROPS, TENANT_RX_PACKETS, TENANT_TX_PACKETS, TENANT_RX_BYTES, TENANT_TX_BYTES, TENANT_DROPS,
     NAT_PACKETS, NAT_BYTES, NAT_DROPS,
-    PASS_SECONDS, PASSES, FLOW_MODS, SWITCH_READS, DIRTY_BRIDGES, OPERATIONS, PACKET_QUEUE,
+    PASS_SECONDS, PASSES, HANGING, FLOW_MODS, SWITCH_READS, DIRTY_BRIDGES, OPERATIONS, PACKET_QUEUE,
     PACKETS_PUSHED_OUT, DRIFT_FOUND, DRIFT_HEALED, MIGRATIONS, MIGRATION_SECONDS, MIGRATED_CONNECTIONS,
     DATABASE_UP, TRANSACTIONS, TRANSACTION_SECONDS, EVENTS, EVENTS_LOST, FOLLOWERS, REQUESTS,
 )  # fmt: skip

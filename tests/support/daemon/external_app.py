@@ -5,7 +5,10 @@ A bridge gets a flow of it only where its name begins with 'odd'.
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
+
+from tests.support.daemon.stack import Stack
 
 APP = "demo"
 
@@ -51,3 +54,45 @@ def install(directory: Path, flow: str) -> str:
     (about / "entry_points.txt").write_text("[vswitchctl.apps]\ndemo = demo_app:APP\n")
     (directory / "demo_app.py").write_text(_SOURCE.replace("FLOW", flow).replace("NAME", APP))
     return str(directory)
+
+
+_FAULTY_SOURCE = """
+import time
+from pathlib import Path
+
+from vswitchctl.errors import InternalError
+
+FAULTS = Path("DIRECTORY")
+
+
+class App:
+    name = "demo"
+    tables = ()
+
+    def compile(self, switch):
+        while (FAULTS / f"hang-{switch.name}").exists():
+            time.sleep(0.1)
+        if (FAULTS / f"raise-{switch.name}").exists():
+            raise ZeroDivisionError("the demo app fails")
+        if (FAULTS / f"internal-{switch.name}").exists():
+            raise InternalError("the demo app fails")
+        if switch.underlay is not None and len(switch.underlay.udp_ports) > 1:
+            raise ZeroDivisionError("the demo app supports one kind of tunnel")
+        return ()
+
+
+APP = App()
+"""
+
+
+def restart_with_faulty_app(stack: Stack, directory: Path) -> None:
+    """Install an app that fails on demand into a new directory, and start the daemon again with that app.
+
+    The app raises for a bridge while the directory has a file `raise-BRIDGE` or `internal-BRIDGE`, and blocks
+    while it has a file `hang-BRIDGE`. It also raises for an underlay that has tunnels with two UDP ports.
+    """
+    path = install(directory, BAD_PORT)
+    (directory / "demo_app.py").write_text(_FAULTY_SOURCE.replace("DIRECTORY", str(directory)))
+    stack.kill_daemon()
+    stack.env["PYTHONPATH"] = os.pathsep.join(filter(None, [path, stack.env.get("PYTHONPATH")]))
+    stack.cli("up")

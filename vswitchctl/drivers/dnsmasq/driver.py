@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -46,9 +46,9 @@ class ServiceDriver:
         self._keeper: subprocess.Popen[bytes] | None = None
         self._there = {instance.namespace for instance in instances(directory)}
 
-    def retire(self, services: Mapping[str, ServiceSpec]) -> None:
+    def retire(self, services: Collection[str]) -> None:
         """End the instances that are not among these, before their namespaces go."""
-        gone = self._there - services.keys()
+        gone = self._there.difference(services)
         if not gone:
             return
         with held(self._directory):

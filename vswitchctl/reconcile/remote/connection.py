@@ -20,6 +20,7 @@ from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import IntentStore, Ovs
 from vswitchctl.reconcile.remote.known import Parts
 from vswitchctl.reconcile.remote.switches import NoKernel, Unreported
+from vswitchctl.reconcile.watchdog import HANG_TIMEOUT
 from vswitchctl.time_scale import scaled
 
 QUERY_TIMEOUT = scaled(2.0)
@@ -27,6 +28,9 @@ QUERY_TIMEOUT = scaled(2.0)
 
 LIMITS = Limits(turn=QUERY_TIMEOUT, silence=scaled(5.0), whole=scaled(120.0), octets=256 * 2**20)
 """A million flows are 200 MB, and a switch takes some ten seconds for them."""
+
+SLOW_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
+"""Seconds without progress after which the loop hangs. A slow switch first reaches its own limit."""
 
 
 class SwitchConnections:
@@ -58,7 +62,9 @@ class SwitchConnections:
             ovs = self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridges(switch, of))
             self._openflow.keep(switch.sessions)
         system_datapath = self._ovsdb.system_datapath if self._ovsdb is not None else lambda: False
-        state = HostState(NoKernel(), ovs, Compiler(apps), system_datapath, host=place)
+        state = HostState(
+            NoKernel(), ovs, Compiler(apps), system_datapath, host=place, hang_timeout=SLOW_TIMEOUT
+        )
         self.loop = Loop(Unreported(intents.read), state, self._openflow, query_timeout=QUERY_TIMEOUT)
 
     def reach(self, switch: RemoteSwitch) -> None:

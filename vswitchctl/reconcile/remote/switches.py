@@ -226,6 +226,10 @@ class RemoteSwitches(Watcher):
         """The loop of the switch that has this bridge; None where none has."""
         return next((one.loop for one in self._each() if bridge in one.switch.sessions), None)
 
+    def loops(self) -> list[Loop]:
+        """Return the loops of all switches."""
+        return [remote.loop for remote in self._each()]
+
     @contextmanager
     def reached(self, place: str, switch: RemoteSwitch) -> Iterator[Loop]:
         """Yield the loop of a switch for queries; one that no topology names yet is connected for as long."""
@@ -310,6 +314,10 @@ class RemoteSwitches(Watcher):
                 self._doings.append(doings)
         self.on_change()
 
+    def hangs(self) -> None:
+        """Wake the host's loop, which reports the status of the switch."""
+        self.on_change()
+
 
 def _bridges(place: str, topology: Topology) -> frozenset[Owner]:
     sessions = remote_switches(topology)[place].sessions
@@ -320,7 +328,7 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     """The outcome of a topology at a switch. gone: it has no part there any more."""
     stored, bridges = remote.parts.get(name), remote.of[name]
     generation = 0 if stored is None else stored.generation
-    if last.number <= remote.since[name]:
+    if last.number <= remote.since[name] and remote.loop.lock.hang() is None:
         waiting = dict.fromkeys(bridges, f"switch {place} was not looked at yet")
         return Outcome(generation, verified=False, failures={}, pending=waiting)
     if last.stale:

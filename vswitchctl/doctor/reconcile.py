@@ -1,0 +1,33 @@
+"""Checks of the reconcile loops: topologies that do not compile, and passes that hang."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.state import whole_topology
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.watchdog import REMEDY
+
+
+def compile_findings(loop: Loop) -> Iterator[FindingView]:
+    """Yield an error for each topology that does not compile, on this host or on a remote switch."""
+    for name, outcome in sorted(loop.current()[0].outcomes.items()):
+        reason = outcome.failures.get(whole_topology(name))
+        if reason is not None:
+            yield FindingView(
+                area="daemon", check="compiler", level="error", topology=name,
+                found=f"topology '{name}' {reason}. It keeps its devices and flows, and receives no changes",
+                remedy=f"undo its last change ('vswitchctl rollback {name}', or stop the VM that joined "
+                "last), apply a corrected file, or destroy it; the daemon's log has the traceback",
+            )  # fmt: skip
+
+
+def hang_findings(loop: Loop) -> Iterator[FindingView]:
+    """Yield an error for the loop of the host and for each loop of a remote switch that hangs."""
+    for host, hang in loop.hangs().items():
+        yield FindingView(
+            area="daemon", check="reconcile loop", level="error", remedy=REMEDY,
+            found=f"{host}: {hang.reason} (no progress for {time.monotonic() - hang.since:.0f} s)",
+        )  # fmt: skip

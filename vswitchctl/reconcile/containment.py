@@ -1,0 +1,143 @@
+"""Confines an error of the compiler to the topology that causes it.
+
+The other topologies are compiled without the faulty topology, which `held.py` holds as it is on the host.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple
+
+from vswitchctl.compiler.compile import Compiler
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.logs import about
+from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state import (
+    DesiredState,
+    Facts,
+    ObservedNetlink,
+    ObservedOvs,
+    Owner,
+    TunnelEnds,
+    carries_tunnels,
+    whole_topology,
+)
+from vswitchctl.reconcile.held import held_ends, with_cookies, with_held
+
+LOG = logging.getLogger(__name__)
+
+RETRY_FACTOR: Final = 10
+"""An unchanged topology that failed is compiled again after this many times the duration of the failed
+attempt. A large faulty topology therefore takes little time from the other topologies."""
+
+
+class _Fault(NamedTuple):
+    """A failed attempt to compile a topology. `retry_at` is a monotonic time."""
+
+    stored: Stored
+    reason: str
+    retry_at: float
+
+
+class ContainedCompiler:
+    """A compiler that reports errors in `DesiredState.faults` instead of raising them.
+
+    The caller holds the loop's lock.
+    """
+
+    def __init__(self, compiler: Compiler, on_topology: Callable[[str], None]) -> None:
+        """`on_topology` is called with the name of each topology before that topology is compiled."""
+        self._compiler = compiler
+        self._on_topology = on_topology
+        self._current = "", 0.0
+        self._faults: dict[str, _Fault] = {}
+        self._last = DesiredState()
+        self._cookies: dict[str, Mapping[int, Owner]] = {}
+
+    def remember(self, desired: DesiredState) -> None:
+        """Record the result of a finished pass."""
+        for name in self._last.faults.keys() - desired.faults.keys():
+            LOG.info("topology '%s' no longer fails to compile", name, extra=about(whole_topology(name)))
+        self._last = desired
+        self._faults = {name: fault for name, fault in self._faults.items() if name in desired.faults}
+        self._cookies = {name: cookies for name, cookies in self._cookies.items() if name in desired.faults}
+
+    def compile(
+        self, intent: Intent, facts: Facts, netlink: ObservedNetlink, ovs: ObservedOvs, keep: str
+    ) -> DesiredState:
+        """Return the desired state of the host. See `Compiler.compile` for `keep`."""
+        faults = {
+            name: fault
+            for name, fault in self._faults.items()
+            if intent.get(name) is fault.stored and time.monotonic() < fault.retry_at
+        }
+        with_underlay = True
+        while True:
+            # The compiler drops the cache of a topology that is left out. An error may have damaged it.
+            healthy = {name: stored for name, stored in intent.items() if name not in faults}
+            ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
+            try:
+                desired = self._compiler.compile(
+                    healthy, facts, ends, "" if keep in faults else keep, self._begin, with_underlay
+                )
+                break
+            except Exception as error:
+                name, began = self._current
+                culprit = name or self._compiler.find_culprit(facts, partial(self._age, ovs))
+                if culprit is None or (culprit in faults and not with_underlay):
+                    raise
+                if culprit in faults:  # Even the tunnels that exist fail, so the underlay is held as well.
+                    with_underlay = False
+                    continue
+                faults[culprit] = self._record(intent[culprit], error, began)
+        if not faults:
+            return desired
+        reasons = {name: fault.reason for name, fault in faults.items()}
+        if not with_underlay:
+            desired = replace(desired, pending={**desired.pending, **self._waiting(desired, reasons)})
+
+        def is_held(owner: Owner) -> bool:
+            return not with_underlay if carries_tunnels(owner) else owner.topology in reasons
+
+        desired = with_held(replace(desired, faults=reasons), self._last, is_held, netlink, ovs)
+        for name in faults:
+            desired = with_cookies(desired, self._cookies_of(name))
+        return desired
+
+    def _begin(self, topology: str) -> None:
+        self._current = topology, time.monotonic()
+        self._on_topology(topology)
+
+    def _age(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
+        """Return whether the tunnels are unchanged since the last pass, and whether the topology has any."""
+        owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
+        return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)
+
+    def _record(self, stored: Stored, error: Exception, began: float) -> _Fault:
+        """Record a failed attempt, and log the error unless the previous attempt had the same error."""
+        name, now = stored.topology.name, time.monotonic()
+        what = str(error) if isinstance(error, VswitchctlError) else f"{type(error).__name__}: {error}"
+        fault = _Fault(stored, f"cannot be compiled: {what}", now + RETRY_FACTOR * (now - began))
+        if name not in self._faults or self._faults[name].reason != fault.reason:
+            LOG.error(
+                "topology '%s' %s", name, fault.reason, exc_info=error, extra=about(whole_topology(name))
+            )
+        self._faults[name] = fault
+        return fault
+
+    def _waiting(self, desired: DesiredState, reasons: Mapping[str, str]) -> dict[Owner, str]:
+        """Return a reason for each healthy topology that needs a change of the underlay, which is held."""
+        reason = f"the underlay is left as it is, because topology '{min(reasons)}' does not compile"
+        changed = (tunnels for tunnels in desired.ends if tunnels not in self._last.ends)
+        return {tunnels.owner: reason for tunnels in changed if tunnels.owner.topology not in reasons}
+
+    def _cookies_of(self, topology: str) -> Mapping[int, Owner]:
+        """Return the owners of the flows that a topology had in the last pass."""
+        if topology not in self._cookies:
+            owners = self._last.cookies.items()
+            self._cookies[topology] = {mark: owner for mark, owner in owners if owner.topology == topology}
+        return self._cookies[topology]

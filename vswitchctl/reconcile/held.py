@@ -1,0 +1,134 @@
+"""The desired state of a topology that does not compile: it is held as it is on the host. Pure.
+
+The held devices are the observed ones, and not the ones that were compiled last. A daemon that has just
+started has no earlier result, and an earlier result may name a TAP that now belongs to another VM.
+"""
+
+from __future__ import annotations
+
+from collections import ChainMap
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import fields, replace
+from ipaddress import ip_interface
+from typing import Any, TypeVar
+
+from vswitchctl.model.state import (
+    DesiredState,
+    NetlinkState,
+    ObservedNetlink,
+    ObservedOvs,
+    OvsPortSpec,
+    OvsState,
+    Owner,
+    PortKey,
+    TunnelEnds,
+)
+from vswitchctl.reconcile.plan import WiringPlan, lost_uplinks
+
+State = TypeVar("State", NetlinkState, OvsState)
+
+IsHeld = Callable[[Owner], bool]
+
+
+def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[TunnelEnds]:
+    """Yield what the existing tunnels of a topology need of the underlay, so that the underlay keeps it."""
+    tunnels = [
+        (port.tunnel, ovs.owned.bridges[key.bridge].datapath_type == "netdev")
+        for key, port in ovs.owned.ports.items()
+        if port.tunnel is not None and port.owner.topology == topology
+    ]
+    for underlay in netlink.owned.underlays.values():
+        for address in sorted(underlay.addresses | underlay.on_device):
+            local = ip_interface(address).ip
+            own = [(spec, userspace) for spec, userspace in tunnels if ip_interface(spec.local).ip == local]
+            if not own:
+                continue
+            remotes = {ip_interface(spec.remote).ip for spec, _ in own}
+            routes, kernel_routes = (
+                tuple(route for route in sorted(table, key=str) if ip_interface(route.to).ip in remotes)
+                for table in (underlay.routes, underlay.kernel_routes)
+            )
+            udp_ports = tuple(sorted({spec.port for spec, userspace in own if userspace}))
+            owner = Owner(topology, f"hosts/{host}")
+            yield TunnelEnds(owner, underlay.device, address, 0, routes, udp_ports, kernel_routes)
+
+
+def with_held(
+    desired: DesiredState, last: DesiredState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
+) -> DesiredState:
+    """Return the desired state together with everything that the held owners have on the host.
+
+    `last` is the desired state of the last pass. A held bridge has its flows and meters from there, so they
+    are still repaired. If `last` has none, as after a restart, the flows of the bridge are left alone.
+    """
+    devices = _with_observed(desired.netlink, netlink.owned, is_held)
+    switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
+    bridges = switch.bridges.keys() - desired.ovs.bridges.keys()
+    ports = {
+        key: port for key, port in _kept_ports(desired.ovs, is_held, netlink, ovs) if key.bridge in bridges
+    }
+    services = {
+        namespace: spec
+        for namespace, spec in last.services.items()
+        if is_held(spec.owner) and namespace in devices.namespaces
+    }
+    return replace(
+        desired,
+        netlink=devices,
+        ovs=OvsState(switch.bridges, ports | desired.ovs.ports),
+        flows=_select(last.flows, bridges.__contains__) | desired.flows,
+        meters=_select(last.meters, bridges.__contains__) | desired.meters,
+        meter_owners=_select(last.meter_owners, lambda key: key[0] in bridges) | desired.meter_owners,
+        tunnels=_select(last.tunnels, ports.__contains__) | desired.tunnels,
+        lan_uplinks=_select(last.lan_uplinks, ports.__contains__) | desired.lan_uplinks,
+        answered=desired.answered | {gateway for gateway in last.answered if gateway.bridge in bridges},
+        services={**services, **desired.services},
+    )
+
+
+def with_cookies(desired: DesiredState, cookies: Mapping[int, Owner]) -> DesiredState:
+    """Return the desired state with the owners of further flows."""
+    return replace(desired, cookies=ChainMap(desired.cookies, cookies))  # type: ignore[arg-type]  # read-only
+
+
+def without_held_pairs(plan: WiringPlan, desired: DesiredState) -> WiringPlan:
+    """Return the plan without the deletion of damaged veth pairs of held topologies.
+
+    A pair with an end that is down is normally deleted and created again, which needs the compiler.
+    """
+    kept = [change for change in plan.netlink_down if change.owner.topology not in desired.faults]
+    return replace(plan, netlink_down=kept)
+
+
+def _kept_ports(
+    wanted: OvsState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
+) -> Iterator[tuple[PortKey, OvsPortSpec]]:
+    """Yield the ports of held owners, except for three kinds that must be deleted.
+
+    The port of a VM that has stopped would connect the next VM whose TAP gets the same name. A device that
+    another topology now declares belongs to that topology. An uplink that the host shared before it rebooted
+    would cut the host off.
+    """
+    claimed = {name for key, port in wanted.ports.items() for name in (key.name, *port.devices(key.name))}
+    lost = {change.key for change in lost_uplinks(netlink, ovs)}
+    running = {tap.owner for tap in netlink.owned.taps.values()}  # A new TAP does not have our mark.
+    for key, port in ovs.owned.ports.items():
+        if not is_held(port.owner) or key in lost:
+            continue
+        devices = port.devices(key.name)
+        is_stopped = port.vif is not None and port.owner not in running
+        if not is_stopped and claimed.isdisjoint((key.name, *devices)):
+            yield key, port
+
+
+def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
+    """Return the desired resources together with the observed resources of held owners."""
+    kinds = {}
+    for kind in fields(desired):
+        held = {key: spec for key, spec in getattr(observed, kind.name).items() if is_held(spec.owner)}
+        kinds[kind.name] = held | getattr(desired, kind.name)
+    return replace(desired, **kinds)
+
+
+def _select(values: Mapping[Any, Any], is_wanted: Callable[[Any], bool]) -> dict[Any, Any]:
+    return {key: value for key, value in values.items() if is_wanted(key)}

@@ -1,0 +1,156 @@
+"""The lock of a reconcile loop, which notices when its holder hangs.
+
+Passes and plans hold the lock, and report their progress. A holder hangs if it reports no progress for
+`HANG_TIMEOUT`. A long pass that keeps reporting progress does not hang.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from math import inf
+from typing import Final, NamedTuple
+
+from vswitchctl.errors import Unreachable
+from vswitchctl.time_scale import scaled
+
+LOG = logging.getLogger(__name__)
+
+HANG_TIMEOUT: Final = scaled(40.0)
+"""Seconds without progress. This is longer than the wait for a reply of a switch, which has its own error."""
+
+CHECK_INTERVAL: Final = 1.0
+
+REMEDY: Final = (
+    "see in the daemon's log where it hangs, then restart the daemon: 'systemctl restart vswitchctl', or "
+    "'vswitchctl down' and 'vswitchctl up'"
+)
+
+
+class Activity(NamedTuple):
+    """What a thread last reported. `since` and `deadline` are monotonic times."""
+
+    thread: int
+    step: str
+    since: float
+    deadline: float
+
+    @property
+    def reason(self) -> str:
+        """The reason that statuses give if the thread hangs."""
+        return f"the reconcile loop hangs while {self.step}, so no change is applied"
+
+
+class WatchedLock:
+    """A reentrant lock. A thread that waits for it gives up once the holder hangs."""
+
+    def __init__(self, timeout: float = HANG_TIMEOUT) -> None:
+        self._timeout = timeout
+        self._lock = threading.RLock()
+        self._depth = 0
+        self._holder: Activity | None = None
+        self._unlocked: Activity | None = None
+
+    def __enter__(self) -> None:
+        self.acquire()
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    def acquire(self, timeout: float = -1, *, outlast_hang: bool = False) -> bool:
+        """Acquire the lock, or return False after `timeout` seconds. A negative timeout sets no limit.
+
+        Raises Unreachable if the loop hangs, unless `outlast_hang` is set.
+        """
+        deadline = inf if timeout < 0 else time.monotonic() + timeout
+        wait = 0.0
+        while not self._lock.acquire(timeout=wait):
+            if not outlast_hang and (hang := self.hang()) is not None:
+                raise Unreachable(hang.reason, REMEDY)
+            wait = min(CHECK_INTERVAL, deadline - time.monotonic())
+            if wait <= 0:
+                return False
+        self._depth += 1
+        if self._depth == 1:
+            self._holder = self._activity(threading.get_ident(), "reading the host")
+        return True
+
+    def release(self) -> None:
+        """Release the lock."""
+        self._depth -= 1
+        if not self._depth:
+            self._holder = None
+        self._lock.release()
+
+    def progress(self, step: str = "", wait: float = 0.0) -> None:
+        """Record that the holder, or a thread that works for the holder, has made progress.
+
+        `step` says what it does next, and defaults to the same as before. `wait` is the number of seconds
+        that this step may take in addition to the timeout.
+        """
+        holder = self._holder
+        if holder is not None:
+            self._holder = self._activity(holder.thread, step or holder.step, wait)
+
+    @contextmanager
+    def watching(self, step: str) -> Iterator[None]:
+        """Watch a step that the loop's thread runs without the lock."""
+        self._unlocked = self._activity(threading.get_ident(), step)
+        try:
+            yield
+        finally:
+            self._unlocked = None
+
+    def hang(self) -> Activity | None:
+        """Return the activity that hangs, or None."""
+        now = time.monotonic()
+        return next((work for work in (self._holder, self._unlocked) if work and work.deadline < now), None)
+
+    def _activity(self, thread: int, step: str, wait: float = 0.0) -> Activity:
+        now = time.monotonic()
+        return Activity(thread, step, now, now + self._timeout + wait)
+
+
+@contextmanager
+def watchdog(lock: WatchedLock, host: str, on_change: Callable[[str], None]) -> Iterator[None]:
+    """Check the lock in a thread, and log each hang once.
+
+    `on_change` is called with the reason when a hang begins, and with an empty text when the hang ends.
+    """
+    stopped = threading.Event()
+
+    def check() -> None:
+        reported: Activity | None = None
+        while not stopped.wait(CHECK_INTERVAL):
+            hang = lock.hang()
+            if hang == reported:
+                continue
+            if hang is None:
+                LOG.warning("%s: the reconcile loop no longer hangs", host)
+            else:
+                seconds = time.monotonic() - hang.since
+                LOG.error("%s: %s (no progress for %.0f s)\n%s", host, hang.reason, seconds, _stacks(hang))
+            reported = hang
+            on_change("" if hang is None else hang.reason)
+
+    threading.Thread(target=check, name=f"watchdog-{host}", daemon=True).start()
+    try:
+        yield
+    finally:
+        stopped.set()
+
+
+def _stacks(hang: Activity) -> str:
+    """Return the stack of the thread that hangs, and the stacks of the threads that a pass starts."""
+    frames = sys._current_frames()  # This function is documented, although its name has an underscore.
+    return "".join(
+        f"Stack of thread '{thread.name}':\n{''.join(traceback.format_stack(frames[thread.ident]))}"
+        for thread in threading.enumerate()
+        if thread.ident in frames
+        and (thread.ident == hang.thread or thread.name.startswith(("beside_", "flows_")))
+    ).rstrip()
