@@ -148,6 +148,21 @@ def test_a_faulty_topology_can_be_destroyed(site: Site) -> None:
     assert "red1" not in run("ip", "netns") and pings("blue2", SERVER)
 
 
+def test_no_other_interface_gets_a_zone_that_the_faulty_topology_still_uses(site: Site) -> None:
+    """The database frees the conntrack zone of a deleted node, but the held flows still lead into it."""
+    (site.faults / "raise-br-red").touch()
+    with site.stack.http() as http:
+        http.delete("/topologies/red/nodes/red1").raise_for_status()
+    until(lambda: site.status("red")[0] == "failed", "red reports the error")
+    blue = site.file("blue", "allow")
+    blue.write_text(blue.read_text().replace("10.1.0.12/24", "10.1.0.12/24, acls: web"))
+    site.stack.cli("apply", str(blue), "--yes", code=1)
+    assert "still used by topology 'red'" in site.status("blue")[1]
+    assert is_blocked("blue") and pings("red2", SERVER)
+    site.stack.cli("destroy", "red", "--yes")
+    until_pinged("blue2", SERVER, "the zone is free")
+
+
 def test_a_pass_that_hangs_is_reported(site: Site) -> None:
     (site.faults / "hang-br-red").touch()
     site.close_acl("red")
