@@ -45,7 +45,10 @@ class BackOff:
     def note(self, failures: Set[Owner], tried: Set[Owner], overtaken: Set[Owner]) -> None:
         """Record the results of a pass. overtaken: failed entities that need another change."""
         now = time.monotonic()
-        for owner in (tried - failures) | overtaken:
+        # An entity can stop failing without a retry, for example if its topology no longer compiles. Its
+        # overdue retry would otherwise start one pass after another.
+        overdue = {owner for owner, due in self._due.items() if due <= now}
+        for owner in ((tried | overdue) - failures) | overtaken:
             self.succeeded(owner)
         for owner in failures - overtaken:
             if not self.waiting(owner, now):

@@ -1,0 +1,15 @@
+"""A retry that is no longer needed does not keep the reconcile loop awake."""
+
+from __future__ import annotations
+
+import time
+
+from vswitchctl.model.state import Owner
+from vswitchctl.reconcile.backoff import LONGEST, BackOff
+
+
+def test_an_entity_that_stops_failing_without_a_retry_is_no_longer_due() -> None:
+    backoff = BackOff()
+    backoff.failed(Owner("red", "nodes/br0"), time.monotonic() - LONGEST)
+    backoff.note(failures=set(), tried=set(), overtaken=set())
+    assert backoff.next_due() is None
