@@ -238,6 +238,7 @@ def test_the_manual_lists_each_limit() -> None:
         expansion.MAX_REPEATED_VALUES,
         flow_limits.MAX_FORWARD_FLOWS,
         flow_limits.MAX_ROUTE_COPIES,
+        flow_limits.MAX_NETWORK_COPIES,
         budget.MOST_FLOWS,
         flow_limits.MAX_ACL_FLOWS,
         flow_limits.MAX_ALLOWED_PAIRS,

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -48,9 +48,9 @@ class ServiceDriver:
         self._there = {instance.namespace for instance in instances(directory)}
         self._protected: set[str] = set()
 
-    def retire(self, services: Mapping[str, ServiceSpec]) -> None:
+    def retire(self, services: Collection[str]) -> None:
         """End the instances that are not among these, before their namespaces go."""
-        gone = self._there - services.keys()
+        gone = self._there.difference(services)
         if not gone:
             return
         with held(self._directory):
