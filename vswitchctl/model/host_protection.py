@@ -28,13 +28,15 @@ class ForeignDevices:
     that libvirt has finished setting up. No other TAP device may get a qdisc, because libvirt fails to start
     a VM if it cannot add its own ingress qdisc for a bandwidth limit.
 
-    `uplinks` maps the uplink devices that need a filter, unless the host uses them, to their nodes. It is
-    None while the topologies are unknown. An uplink then keeps the filter that it has.
+    `uplinks` maps the uplink devices that need a filter, unless the host uses them, to their nodes.
+    `has_all_uplinks` is false while a topology has not been read or does not compile. An uplink that is not
+    listed then keeps the filter that it has.
     """
 
     bridges: Mapping[str, Owner] = field(default_factory=dict)
     taps: frozenset[str] = frozenset()
-    uplinks: Mapping[str, Owner] | None = None
+    uplinks: Mapping[str, Owner] = field(default_factory=dict)
+    has_all_uplinks: bool = False
 
 
 class DeviceProtection(NamedTuple):

@@ -25,7 +25,10 @@ MAX_NAMED_DEVICES = 5
 
 
 def foreign_devices(
-    networks: Mapping[Owner, OwnNetwork], domains: ObservedDomains, uplinks: Mapping[str, Owner] | None
+    networks: Mapping[Owner, OwnNetwork],
+    domains: ObservedDomains,
+    uplinks: Mapping[str, Owner],
+    has_all_uplinks: bool,
 ) -> ForeignDevices:
     """Return the devices without our ownership mark that may need a filter.
 
@@ -38,7 +41,7 @@ def foreign_devices(
     }
     bridges |= {network.bridge: owner for owner, network in networks.items()}
     taps = frozenset(nic.device for domain in domains.domains if domain.active for nic in domain.interfaces)
-    return ForeignDevices(bridges, taps, uplinks)
+    return ForeignDevices(bridges, taps, uplinks, has_all_uplinks)
 
 
 def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Owner]:
@@ -68,7 +71,8 @@ class HostProtection:
         self._own_networks, self._foreign_devices = Latest(own_networks), Latest(foreign_devices)
         self._same_uplinks = Steady[Mapping[str, Owner]]()
         self._networks: Mapping[Owner, OwnNetwork] = {}
-        self._uplinks: Mapping[str, Owner] | None = None
+        self._uplinks: Mapping[str, Owner] = {}
+        self._has_all_uplinks = False
         self._failed: frozenset[DeviceProtection] = frozenset()
 
     def follow(self, intent: Intent, desired: DesiredState) -> None:
@@ -76,14 +80,14 @@ class HostProtection:
         with_libvirt = (stored for stored in intent.values() if libvirt_names(stored.topology))
         self._networks = self._own_networks(self._host, *with_libvirt)
         self._uplinks = self._same_uplinks(untagged_lan_uplinks(intent, desired))
+        self._has_all_uplinks = not desired.faults
 
     def repair(self) -> dict[Owner, Remark]:
         """Add the missing filters, and return a remark for each entity whose device is still not in order.
 
         Raises ApplyError.
         """
-        foreign = self._foreign_devices(self._networks, self._read_domains(), self._uplinks)
-        added, failed = self._netlink.repair_filters(foreign)
+        added, failed = self._netlink.repair_filters(self._read_foreign_devices())
         if added:
             names = [protection.device for protection in added[:MAX_NAMED_DEVICES]]
             more = f" and {len(added) - len(names)} more devices" if len(added) > len(names) else ""
@@ -95,8 +99,8 @@ class HostProtection:
 
     def report(self) -> tuple[DeviceProtection, ...]:
         """Read the state of every filter from the kernel. Raises ApplyError."""
-        foreign = foreign_devices(self._networks, self._read_domains(), self._uplinks)
-        return self._netlink.read_protections(foreign)
+        return self._netlink.read_protections(self._read_foreign_devices())
 
-    def _read_domains(self) -> ObservedDomains:
-        return NO_DOMAINS if self._domains is None else self._domains.read()
+    def _read_foreign_devices(self) -> ForeignDevices:
+        domains = NO_DOMAINS if self._domains is None else self._domains.read()
+        return self._foreign_devices(self._networks, domains, self._uplinks, self._has_all_uplinks)

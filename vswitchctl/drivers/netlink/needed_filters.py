@@ -37,7 +37,7 @@ def needed_filters(
     """
     for link in root.by_index.values():
         owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
-        if foreign.uplinks is not None and link.name in foreign.uplinks and link.marked is None:
+        if link.name in foreign.uplinks and link.marked is None:
             is_idle = not _is_used_by_host(root, link)
             yield (
                 Need(link, foreign.uplinks[link.name], HostFilter.ALL) if is_idle else Need(link, None, None)
@@ -50,7 +50,7 @@ def needed_filters(
         elif owner is not None:
             if not is_host_port(owner):
                 yield Need(link, owner, _veth_filter(root, link))
-        elif has_filter(link.index) and (foreign.uplinks is not None or _is_used_by_host(root, link)):
+        elif has_filter(link.index) and (foreign.has_all_uplinks or _is_used_by_host(root, link)):
             yield Need(link, None, None)
 
 
