@@ -48,6 +48,7 @@ def test_a_client_has_its_lease_and_names(daemon: Stack, tmp_path: Path) -> None
         daemon.cli("destroy", "served", "--yes")
 
 
+@pytest.mark.full
 def test_the_service_forwards_nothing_and_guards_its_leases(stack: Stack, tmp_path: Path) -> None:
     service = apply_network(stack, tmp_path, acls=False)
     run("ip", "netns", "exec", service.namespace, "sysctl", "-qw", "net.ipv4.ip_forward=1")
