@@ -17,10 +17,10 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.drivers.dnsmasq import classic_bpf as bpf
 from vswitchctl.drivers.dnsmasq import request_filter as frames
-from vswitchctl.drivers.dnsmasq.classic_bpf import Instruction
 from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE
+from vswitchctl.drivers.netlink import classic_bpf as bpf
+from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.kernel import interface_index
 
 LOG = logging.getLogger(__name__)

@@ -11,17 +11,19 @@ from __future__ import annotations
 
 import contextlib
 import socket
-import struct
 from collections.abc import Iterator
 from typing import Final
 
-from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
-
-from vswitchctl.drivers.dnsmasq import classic_bpf as bpf
-from vswitchctl.drivers.dnsmasq.classic_bpf import Instruction, Line
-from vswitchctl.drivers.dnsmasq.namespace_netlink import send_request
+from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import QDISC, TC_H_INGRESS, attribute
+from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
+from vswitchctl.drivers.netlink.ingress_filter import (
+    TC_ACT_OK,
+    TC_ACT_SHOT,
+    add_qdisc,
+    has_program,
+    set_filter,
+)
 
 # These are offsets in an Ethernet frame. They hold because the filter drops IP options and extension headers.
 SOURCE_MAC, ETHERTYPE = 6, 12
@@ -52,19 +54,12 @@ ICMPV6_REQUESTS: Final = (128, 133, 135, 136)
 MAX_OPTIONS_SEARCHED: Final = 20
 """The message type must be among this many first options, because classic BPF has no loops."""
 
-# These numbers are from linux/rtnetlink.h, linux/pkt_cls.h and linux/pkt_sched.h.
-_TC_ACT_OK, _TC_ACT_SHOT = 0, 2
-_DIRECT_ACTION: Final = 1
-_TCA_KIND, _TCA_OPTIONS, _TCA_BPF_OPS_LEN, _TCA_BPF_OPS, _TCA_BPF_FLAGS = 1, 2, 4, 5, 8
-_QDISC_HANDLE, _INGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2
-_PRIORITY_AND_PROTOCOL: Final = 1 << 16 | socket.htons(3)  # Protocol 3 is ETH_P_ALL.
-
 
 def _accept_only(load: int, offset: int, *values: int) -> Iterator[Line]:
     """Accept the frame if the field has one of the values, and drop it otherwise."""
     yield Instruction(load, offset)
     yield from (Instruction(bpf.IF_EQUAL, value, then="accept") for value in values)
-    yield Instruction(bpf.RETURN, _TC_ACT_SHOT)
+    yield Instruction(bpf.RETURN, TC_ACT_SHOT)
 
 
 def require(load: int, offset: int, value: int) -> Iterator[Line]:
@@ -153,15 +148,15 @@ def _check_dhcp_type() -> Iterator[Line]:
         yield Instruction(bpf.ADD, 1)
         yield f"skip {number}"
         yield from (Instruction(bpf.ADD, 1), Instruction(bpf.ADD_X), Instruction(bpf.COPY_A_TO_X))
-    yield Instruction(bpf.RETURN, _TC_ACT_SHOT)
+    yield Instruction(bpf.RETURN, TC_ACT_SHOT)
     yield "message type"
     yield from require(bpf.LOAD_BYTE_AFTER_X, 1, 1)
     yield from _accept_only(bpf.LOAD_BYTE_AFTER_X, 2, DISCOVER, REQUEST, RELEASE, INFORM)
 
 
 _VERDICTS: Final[tuple[Line, ...]] = (
-    *("accept", Instruction(bpf.RETURN, _TC_ACT_OK)),
-    *("drop", Instruction(bpf.RETURN, _TC_ACT_SHOT)),
+    *("accept", Instruction(bpf.RETURN, TC_ACT_OK)),
+    *("drop", Instruction(bpf.RETURN, TC_ACT_SHOT)),
 )
 
 # A conditional jump reaches only 255 instructions, so the program has two parts with their own verdicts.
@@ -186,18 +181,8 @@ PROGRAM: Final = bpf.assemble(
 
 def install_request_filter(channel: Channel, index: int) -> None:
     """Put the filter on the device with this index, unless the filter is there already. Raises OSError."""
-    our_filter = QDISC.pack(0, index, 1, _INGRESS_HOOK, _PRIORITY_AND_PROTOCOL) + attribute(
-        _TCA_KIND, b"bpf\0"
-    )
-    with contextlib.suppress(OSError):  # The kernel replies EINVAL or ENOENT if the filter is missing.
-        if PROGRAM in send_request(channel, rtnl.RTM_GETTFILTER, 0, our_filter):
-            return
-    qdisc = QDISC.pack(0, index, _QDISC_HANDLE, TC_H_INGRESS, 0) + attribute(_TCA_KIND, b"clsact\0")
+    if has_program(channel, index, PROGRAM):
+        return
     with contextlib.suppress(FileExistsError):
-        send_request(channel, rtnl.RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, qdisc)
-    options = (
-        attribute(_TCA_BPF_OPS_LEN, struct.pack("=H", len(PROGRAM) // bpf.INSTRUCTION_BYTES))
-        + attribute(_TCA_BPF_OPS, PROGRAM)
-        + attribute(_TCA_BPF_FLAGS, struct.pack("=I", _DIRECT_ACTION))
-    )
-    send_request(channel, rtnl.RTM_NEWTFILTER, NLM_F_CREATE, our_filter + attribute(_TCA_OPTIONS, options))
+        channel.ask(add_qdisc(index))
+    channel.ask(set_filter(index, PROGRAM))

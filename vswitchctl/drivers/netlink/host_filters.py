@@ -10,7 +10,7 @@ from typing import Final
 from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
-from vswitchctl.drivers.netlink.ingress_filter import IngressFilters, read_filters
+from vswitchctl.drivers.netlink.ingress_filter import PROGRAMS, IngressFilters, read_filters
 from vswitchctl.drivers.netlink.needed_filters import Need, needed_filters
 from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
 
@@ -134,7 +134,9 @@ class HostFilters:
         wait.
         """
         qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
-        errors = self._run({index: ingress_filter.set_filter(index, kind) for index, kind in filters.items()})
+        errors = self._run(
+            {index: ingress_filter.set_filter(index, PROGRAMS[kind]) for index, kind in filters.items()}
+        )
         causes = {index: error for index, error in qdisc_errors.items() if error.errno != errno.EEXIST}
         return {index: causes.get(index, error) for index, error in errors.items()}
 

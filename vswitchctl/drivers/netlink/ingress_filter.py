@@ -1,4 +1,4 @@
-"""Encode and decode the tc ingress filter that keeps frames away from the host's IP stack.
+"""Encode and decode our tc ingress filters, which keep frames away from an IP stack.
 
 The filter is a classic BPF program in direct-action mode (tc-bpf(8)). The kernel runs it after it has given
 the frame to packet sockets, and before a bridge or the IP stack receives the frame
@@ -8,7 +8,7 @@ and `nft flush ruleset` does not affect it.
 The filter is attached to a `clsact` qdisc. When Open vSwitch opens a port, it deletes a qdisc of the kind
 `ingress`, but not a `clsact` qdisc (netdev_linux_set_policing in its lib/netdev-linux.c).
 
-The file scripts/debian/libvirt-hook contains the same programs in the notation of tc(8).
+The file scripts/debian/libvirt-hook contains the PROGRAMS in the notation of tc(8).
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ from typing import Final, NamedTuple
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
 
+from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H_INGRESS, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
 from vswitchctl.model.host_protection import HostFilter
@@ -33,36 +35,31 @@ QDISC_HANDLE, INGRESS_HOOK, EGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
 
 TCA_KIND, TCA_OPTIONS, TCA_CHAIN = 1, 2, 11
 TCA_BPF_OPS_LEN, TCA_BPF_OPS, TCA_BPF_FLAGS, TCA_BPF_FLAG_ACT_DIRECT = 4, 5, 8, 1
-TC_ACT_SHOT, TC_ACT_UNSPEC = 2, 0xFFFFFFFF
+TC_ACT_OK, TC_ACT_SHOT, TC_ACT_UNSPEC = 0, 2, 0xFFFFFFFF
 """These numbers are defined in linux/rtnetlink.h and linux/pkt_cls.h."""
-
-LOAD_WORD, LOAD_HALF_WORD, JUMP_IF_EQUAL, JUMP_IF_GREATER, RETURN = 0x20, 0x28, 0x15, 0x25, 0x06
-"""These opcodes of classic BPF are described in Documentation/networking/filter.rst of Linux."""
 
 ETH_P_ALL: Final = 3
 
-PROGRAMS: Final[Mapping[HostFilter, tuple[tuple[int, int, int, int], ...]]] = {
-    HostFilter.ALL: ((RETURN, 0, 0, TC_ACT_SHOT),),
+PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
+    HostFilter.ALL: bpf.assemble([Instruction(bpf.RETURN, TC_ACT_SHOT)]),
     # A bridge passes frames for 01:80:c2:00:00:01 to 01:80:c2:00:00:0f to the host on the port that received
     # them, even if they contain IP (br_handle_frame in net/bridge/br_input.c). A bridge without STP forwards
     # frames for 01:80:c2:00:00:00 like any other multicast.
-    HostFilter.LINK_LOCAL: (
-        (LOAD_WORD, 0, 0, 0),
-        (JUMP_IF_EQUAL, 0, 4, 0x0180C200),
-        (LOAD_HALF_WORD, 0, 0, 4),
-        (JUMP_IF_EQUAL, 2, 0, 0),
-        (JUMP_IF_GREATER, 1, 0, 0x0F),
-        (RETURN, 0, 0, TC_ACT_SHOT),
-        (RETURN, 0, 0, TC_ACT_UNSPEC),
+    HostFilter.LINK_LOCAL: bpf.assemble(
+        [
+            Instruction(bpf.LOAD_WORD, 0),
+            Instruction(bpf.IF_EQUAL, 0x0180C200, otherwise="continue"),
+            Instruction(bpf.LOAD_HALF, 4),
+            Instruction(bpf.IF_EQUAL, 0, then="continue"),
+            Instruction(bpf.IF_GREATER, 0x0F, then="continue"),
+            Instruction(bpf.RETURN, TC_ACT_SHOT),
+            "continue",
+            Instruction(bpf.RETURN, TC_ACT_UNSPEC),
+        ]
     ),
 }
-"""The instructions of each filter: opcode, jump if true, jump if false, and operand."""
 
-_BYTECODE: Final = {
-    kind: b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
-    for kind, program in PROGRAMS.items()
-}
-_KINDS: Final = {bytecode: kind for kind, bytecode in _BYTECODE.items()}
+_KINDS: Final = {program: kind for kind, program in PROGRAMS.items()}
 _DIRECT_ACTION: Final = struct.pack("=I", TCA_BPF_FLAG_ACT_DIRECT)
 _PRIORITY_AND_PROTOCOL: Final = PRIORITY << 16 | socket.htons(ETH_P_ALL)
 
@@ -93,11 +90,11 @@ def delete_qdisc(index: int, kind: str) -> bytes:
     return request(rtnl.RTM_DELQDISC, 0, _qdisc(index, kind))
 
 
-def set_filter(index: int, kind: HostFilter) -> bytes:
+def set_filter(index: int, program: bytes) -> bytes:
     """Return the request that adds our filter, or replaces its program atomically."""
     options = (
-        attribute(TCA_BPF_OPS_LEN, struct.pack("=H", len(PROGRAMS[kind])))
-        + attribute(TCA_BPF_OPS, _BYTECODE[kind])
+        attribute(TCA_BPF_OPS_LEN, struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES))
+        + attribute(TCA_BPF_OPS, program)
         + attribute(TCA_BPF_FLAGS, _DIRECT_ACTION)
     )
     body = _filter(index) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
@@ -112,9 +109,15 @@ def delete_filter(index: int) -> bytes:
 def read_filters(channel: Channel, index: int) -> IngressFilters:
     """Read the ingress filters of a device from the kernel. Raises ApplyError."""
     # The kernel lists filters in the order in which they run. An entry with the handle 0 is only a heading.
-    kinds = [_our_kind(body) for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
+    filters = [body for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
+    kinds = [_KINDS.get(_our_program(body)) for body in filters]
     ours = next(filter(None, kinds), None)
     return IngressFilters(ours, preceded=ours is not None and kinds[0] is None, others=None in kinds)
+
+
+def has_program(channel: Channel, index: int, program: bytes) -> bool:
+    """Return whether the device has our filter with this program. Raises ApplyError."""
+    return any(_our_program(body) == program for body in _dump(channel, index, INGRESS_HOOK))
 
 
 def has_egress_filters(channel: Channel, index: int) -> bool:
@@ -141,13 +144,13 @@ def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
     return channel.dump_by(header + QDISC.pack(0, index, 0, hook, 0))
 
 
-def _our_kind(body: bytes) -> HostFilter | None:
-    """Return which of our filters a listed filter is, or None if it is another program's or was altered."""
+def _our_program(body: bytes) -> bytes:
+    """Return the program of a listed filter. The result is empty if the filter is not ours or was altered."""
     _, _, handle, _, priority_and_protocol = QDISC.unpack_from(body)
     fields = attributes(body, QDISC.size)
     in_first_chain = not any(fields.get(TCA_CHAIN, b""))
     if (handle, priority_and_protocol) != (HANDLE, _PRIORITY_AND_PROTOCOL) or not in_first_chain:
-        return None
+        return b""
     options = attributes(fields.get(TCA_OPTIONS, b""), 0)
     is_direct = fields.get(TCA_KIND) == b"bpf\0" and options.get(TCA_BPF_FLAGS) == _DIRECT_ACTION
-    return _KINDS.get(options.get(TCA_BPF_OPS, b"")) if is_direct else None
+    return options.get(TCA_BPF_OPS, b"") if is_direct else b""
