@@ -108,6 +108,23 @@ def test_the_rules_alone_stop_forwarding_and_the_kernel_reports_them(service: Ho
         forwards_packets("no-such-namespace")
 
 
+def test_verify_and_doctor_report_an_unprotected_service(reused: Stack, service: Host) -> None:
+    (topology,) = (view["name"] for view in reused.get("/topologies"))
+
+    def reported_problem() -> str:
+        (failed,) = reused.json("verify", topology, code=1)["protections"]["failed"]
+        assert failed["reason"] in [finding["found"] for finding in reused.json("doctor", code=1)]
+        return str(failed["reason"])
+
+    with paused_keeper():
+        run("tc", "-n", service.namespace, "qdisc", "del", "dev", "eth0", "clsact")
+        assert "lacks the tc filter" in reported_problem()
+        remove_protection(service)
+        assert reported_problem().endswith("forwards packets")
+    until(lambda: is_protected(service), "the protection is back")
+    assert "dns" in {assumption["kind"] for assumption in reused.json("verify", topology)["assumptions"]}
+
+
 def test_a_new_daemon_protects_a_running_service(reused: Stack, service: Host) -> None:
     dnsmasq = (service_directory() / "pid").read_text()
     reused.kill_daemon()

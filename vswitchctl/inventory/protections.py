@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
 from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
+from vswitchctl.drivers.dnsmasq.request_filter import has_request_filter
 from vswitchctl.model.domains import DomainInterface, ObservedDomains
 from vswitchctl.model.host_protection import DeviceProtection
 from vswitchctl.model.intent import Intent
@@ -23,7 +24,7 @@ FILTER_REMEDY = (
     "modules "
     "sch_ingress and cls_bpf, and delete other programs' filters of priority 1: tc filter show dev {} ingress"
 )
-FORWARDING_REMEDY = "The daemon repairs the service while it runs. Restart the daemon: vswitchctl restart"
+SERVICE_REMEDY = "Restart the daemon, which protects the service again: vswitchctl restart"
 NIC_REMEDY = "Write 'libvirt: true' in the network, and name that network as the NIC's source in libvirt."
 UPLINK_REMEDY = (
     "If the host belongs in this network, write 'shared_with_host: true'. Otherwise give the network a VLAN "
@@ -67,15 +68,11 @@ def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView
 
 
 def service_views(namespaces: Mapping[str, NamespaceSpec]) -> Iterator[ProtectionView]:
-    """Check for each DHCP and DNS service that its namespace forwards no packets."""
+    """Check for each DHCP and DNS service that it forwards no packets and filters its requests."""
     for name, spec in namespaces.items():
         if not spec.owner.entity.startswith("networks/"):
             continue
-        try:
-            problem = f"the DHCP and DNS service in namespace '{name}' forwards packets past the ACLs"
-            problem = problem if forwards_packets(name) else ""
-        except OSError as error:
-            problem = f"cannot check whether the DHCP and DNS service in namespace '{name}' forwards: {error}"
+        problem = _service_problem(name)
         yield ProtectionView(
             topology=spec.owner.topology,
             entity=spec.owner.entity,
@@ -83,8 +80,20 @@ def service_views(namespaces: Mapping[str, NamespaceSpec]) -> Iterator[Protectio
             kind="service",
             status="open" if problem else "protected",
             reason=problem,
-            remedy=FORWARDING_REMEDY if problem else "",
+            remedy=SERVICE_REMEDY if problem else "",
         )
+
+
+def _service_problem(namespace: str) -> str:
+    service = f"the DHCP and DNS service in namespace '{namespace}'"
+    try:
+        if forwards_packets(namespace):
+            return f"{service} forwards packets"
+        if not has_request_filter(namespace):
+            return f"{service} lacks the tc filter that protects the leases of other endpoints"
+    except OSError as error:
+        return f"cannot check {service}: {error}"
+    return ""
 
 
 def _uplink_views(

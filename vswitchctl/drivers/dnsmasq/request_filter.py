@@ -14,6 +14,7 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
+from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_channel_in
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction, Line
@@ -177,6 +178,11 @@ PROGRAM: Final = bpf.assemble(
         "options",
     ]
 ) + bpf.assemble([*_check_dhcp_type(), *_VERDICTS])
+
+
+def has_request_filter(namespace: str) -> bool:
+    """Check in the kernel whether the service's device has the filter. Raises OSError."""
+    return with_channel_in(namespace, lambda channel: has_program(channel, channel.index(DEVICE), PROGRAM))
 
 
 def install_request_filter(channel: Channel, index: int) -> None:
