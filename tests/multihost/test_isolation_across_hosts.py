@@ -1,0 +1,22 @@
+"""On two hosts with tunnels, no packet arrives that a randomly generated topology forbids."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.isolation.check import check_isolation
+from tests.support.isolation.world import World, two_hosts
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    with two_hosts(tmp_path_factory.mktemp("lab")) as world:
+        yield world
+
+
+@pytest.mark.parametrize("seed", [pytest.param(100, marks=pytest.mark.default), *range(101, 105)])
+def test_no_forbidden_packet_arrives(world: World, tmp_path: Path, seed: int) -> None:
+    check_isolation(world, seed, tmp_path)

@@ -1,0 +1,1 @@
+"""A property test of tenant isolation, which sends real frames through randomly generated topologies."""

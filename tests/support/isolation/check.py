@@ -1,0 +1,264 @@
+"""Runs one example: applies the file, proves that the listeners work, sends probes and judges arrivals."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import replace
+from ipaddress import ip_address
+from itertools import permutations
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.daemon.stack import PATIENCE
+from tests.support.isolation.generator import SITE_ROUTER, generate
+from tests.support.isolation.listeners import (
+    UNDERLAY,
+    Listeners,
+    host_place,
+    service_place,
+    station_place,
+    traces_on_host,
+)
+from tests.support.isolation.model import CONTROL_PORT, Address, Example, Network, Station
+from tests.support.isolation.oracle import Place, Probe, find_violation
+from tests.support.isolation.packets import DHCP_SERVER_PORT, Packet, build
+from tests.support.isolation.probes import IPV4_BROADCAST, ProbeChooser, Targets, own_tags
+from tests.support.isolation.world import MANAGEMENT_DEVICE, World
+from tests.support.traffic.frames import BROADCAST
+from vswitchctl.time_scale import scaled
+
+MAX_BATCH_FRAMES = 100
+"""A barrier follows each batch, so that the socket buffers of Open vSwitch do not overflow."""
+
+RESEND_INTERVAL = scaled(0.2)
+
+Control = tuple[Station, Packet, set[Place]]
+"""A positive control consists of a sender, an allowed packet, and the places that the packet must reach."""
+
+
+def check_isolation(
+    world: World, seed: int, directory: Path, *, has_zones: bool = True, max_probes: int | None = None
+) -> None:
+    """Fail if a packet arrives that the seed's topology forbids. `max_probes` applies to each sender."""
+    example = generate(seed, list(world.hosts), has_zones=has_zones)
+    file = directory / "isolation.yaml"
+    file.write_text(yaml.safe_dump(example.document, default_flow_style=None, sort_keys=False, width=160))
+    print(f"Seed {seed} generates this topology file:\n{file.read_text()}")  # pytest shows it on a failure.
+    with world.applied(example, file), closing(Listeners()) as listeners:
+        experiment = _Experiment(world, example, listeners)
+        experiment.prove_listeners()
+        for sender in example.senders:
+            experiment.misbehave(sender, max_probes)
+        violations = experiment.violations()
+        print(f"The stations sent {len(experiment.probes)} packets, with {len(listeners.arrivals)} arrivals.")
+    if violations:
+        pytest.fail("\n".join([f"Isolation is violated with seed {seed}:", *violations]), pytrace=False)
+
+
+class _Experiment:
+    def __init__(self, world: World, example: Example, listeners: Listeners) -> None:
+        self.world = world
+        self.example = example
+        self.listeners = listeners
+        self.services = world.services(example)
+        listeners.listen_everywhere(world, example, self.services)
+        self.probes: list[Probe] = []
+        """The number in the mark of a packet is an index into this list."""
+        self.macs = {station: sock.getsockname()[4].hex(":") for station, sock in listeners.sockets.items()}
+        self.mac_owners: dict[str, str] = {}
+        self.host_macs: dict[tuple[str, str], str] = {}
+        self.gateway_macs: dict[Network, str] = {}
+        self.host_addresses: set[Address] = set()
+        self.addresses = {address for router in example.routers for address in router.outer_addresses}
+        self.read_devices()
+
+    def read_devices(self) -> None:
+        """Read every MAC and IP address from the kernel, including those of the product's own devices."""
+        namespaces = {name: host.namespace for name, host in self.world.hosts.items()}
+        namespaces |= {service.name: service.namespace for service in self.services}
+        namespaces |= {station.namespace: self.world.namespace_of(station) for station in self.macs}
+        for name, namespace in namespaces.items():
+            for device in namespace.devices():
+                if device["link_type"] != "ether":
+                    continue
+                self.mac_owners[device["address"]] = f"{name}:{device['ifname']}"
+                addresses = {ip_address(entry["local"]) for entry in device["addr_info"]}
+                # The link-local addresses of stations would double the probes, and ff02::1 reaches them all.
+                is_station = any(name == station.namespace for station in self.macs)
+                self.addresses |= {a for a in addresses if not (is_station and a.is_link_local)}
+                if name in self.world.hosts:
+                    self.host_macs[name, device["ifname"]] = device["address"]
+                    self.host_addresses |= addresses
+
+    def send(self, sender: Station, packet: Packet) -> int:
+        """Send a packet with a new mark, and return the number in the mark."""
+        self.probes.append(Probe(sender, self.macs[sender], packet))
+        self.listeners.sockets[sender].send(build(packet, len(self.probes) - 1))
+        return len(self.probes) - 1
+
+    def wait(self, is_done: Callable[[], object]) -> bool:
+        """Receive packets until the condition holds. Return False if it is time to send again."""
+        deadline = time.monotonic() + RESEND_INTERVAL
+        while not is_done():
+            if (remaining := deadline - time.monotonic()) <= 0:
+                return False
+            self.listeners.receive(remaining)
+        return True
+
+    def deliver(self, control: Control) -> None:
+        """Send an allowed packet repeatedly until it has reached all its places."""
+        sender, packet, places = control
+        numbers, deadline = [], time.monotonic() + PATIENCE
+
+        def missing() -> set[Place]:
+            return places.difference(*(self.listeners.places_reached[number] for number in numbers))
+
+        while missing():
+            names = sorted(place.name for place in missing())
+            assert time.monotonic() < deadline, f"the allowed packet ({packet}) of {sender} missed {names}"
+            numbers.append(self.send(sender, packet))
+            self.wait(lambda: not missing())
+
+    def control_packet(self, sender: Station, mac: str, destination: Address) -> Packet:
+        source = next(address for address in sender.addresses if address.version == destination.version)
+        return Packet(self.macs[sender], mac, "udp", source, destination, CONTROL_PORT, own_tags(sender))
+
+    def resolve_gateway(self, network: Network) -> None:
+        """Learn the MAC address of a gateway by ARP, because no device of the kernel has that address."""
+        station, gateway = self.example.members(network)[0], network.gateways[0]
+        request = replace(self.control_packet(station, BROADCAST, gateway), protocol="arp", port=None)
+        deadline = time.monotonic() + PATIENCE
+
+        def replies() -> list[Packet]:
+            packets = self.listeners.address_replies[station]
+            return [packet for packet in packets if packet.source == gateway]
+
+        while not replies():
+            assert time.monotonic() < deadline, f"the gateway of {network.name} does not reply to ARP"
+            self.send(station, request)
+            self.wait(replies)
+        self.gateway_macs[network] = replies()[0].source_mac
+        self.mac_owners[self.gateway_macs[network]] = f"the gateway of {network.name}"
+        self.addresses.update(network.gateways)
+
+    def broadcast_control(self, sender: Station) -> Control:
+        """Return a broadcast for the sender's network. It follows earlier frames, so it is also a barrier."""
+        neighbours = [station for station in self.example.members(sender.network) if station is not sender]
+        places = set(map(station_place, neighbours))
+        if (membership := self.example.host_membership) and membership.network is sender.network:
+            places.add(host_place(membership.host, membership.device, "veth", membership.network))
+        if any(station.host != sender.host for station in neighbours):
+            places.add(UNDERLAY)
+        return sender, self.control_packet(sender, BROADCAST, IPV4_BROADCAST), places
+
+    def host_controls(self) -> Iterator[Control]:
+        """Yield packets that prove that each host receives datagrams and forwards packets."""
+        for host, station in self.world.management_stations.items():
+            mac, network = self.host_macs[host, MANAGEMENT_DEVICE], station.network
+            packet = self.control_packet(station, mac, network.gateways[0])
+            yield station, packet, {host_place(host, MANAGEMENT_DEVICE, "veth", network)}
+            packet = replace(packet, source=network.addresses(3)[0], destination=station.addresses[0])
+            yield station, packet, {station_place(station)}
+
+    def router_controls(self) -> Iterator[Control]:
+        """Yield packets that prove that the probes to a gateway are routed and translated."""
+        for router in self.example.routers:
+            endpoints = [self.example.members(network)[0] for network in router.networks]
+            routes = [
+                (sender, address, receiver)
+                for sender, receiver in permutations(endpoints, 2)
+                for address in receiver.addresses[: len(sender.addresses)]
+            ]
+            if router.outside is not None:
+                (site_router,) = (s for s in self.example.stations if s.namespace == SITE_ROUTER)
+                routes.append((endpoints[0], site_router.addresses[0], site_router))
+                routes += [(site_router, entry.address, entry.target) for entry in router.translations]
+            for sender, address, receiver in routes:
+                packet = self.control_packet(sender, self.gateway_macs[sender.network], address)
+                yield sender, packet, {station_place(receiver)}
+
+    def prove_listeners(self) -> None:
+        """Check that every listener receives allowed packets, so that silence means isolation."""
+        for station in self.example.stations:
+            self.deliver(self.broadcast_control(station))
+        for router in self.example.routers:
+            for network in filter(None, (*router.networks, router.outside)):
+                self.resolve_gateway(network)
+        for control in (*self.host_controls(), *self.router_controls()):
+            self.deliver(control)
+        self.prove_services()
+
+    def prove_services(self) -> None:
+        """Check that the listener in each DHCP service receives the requests of the network's endpoints."""
+        clients = [s for s in self.example.stations if s.kind == "endpoint" and s.network.has_dhcp]
+        assert {client.network for client in clients} == {service.network for service in self.services}
+        deadline = time.monotonic() + PATIENCE
+
+        def missing() -> set[Place]:
+            return set(map(service_place, self.services)).difference(*self.listeners.places_reached.values())
+
+        while missing():
+            assert time.monotonic() < deadline, f"no DHCP request reached {[p.name for p in missing()]}"
+            for client in clients:
+                request = self.control_packet(client, BROADCAST, IPV4_BROADCAST)
+                self.send(client, replace(request, port=DHCP_SERVER_PORT))
+            self.wait(lambda: not missing())
+
+    def misbehave(self, sender: Station, max_probes: int | None) -> None:
+        networks = [station.network for station in self.example.sharing_device(sender)]
+        targets = Targets(
+            macs=sorted(self.mac_owners, key=self.mac_owners.get),
+            gateway_macs=[self.gateway_macs[network] for network in networks if network in self.gateway_macs],
+            addresses=sorted(self.addresses, key=str),
+            host_addresses=sorted(self.host_addresses, key=str),
+            tunnel_addresses=self.world.tunnel_addresses(),
+        )
+        packets = ProbeChooser(self.example, sender, self.macs[sender], targets).choose(max_probes)
+        for start in range(0, len(packets), MAX_BATCH_FRAMES):
+            for packet in packets[start : start + MAX_BATCH_FRAMES]:
+                self.send(sender, packet)
+            self.deliver(self.broadcast_control(sender))
+        # A leaked packet can still be on its way through a host, a service or another network.
+        for control in (*self.host_controls(), *map(self.broadcast_control, self.example.stations)):
+            self.deliver(control)
+        self.listeners.receive(0)
+
+    def violations(self) -> list[str]:
+        """Return one description for each combination of a broken rule, a sender and a place."""
+        groups = defaultdict(list)
+        for arrival in self.listeners.arrivals:
+            probe = self.probes[arrival.number]
+            if reason := find_violation(self.example, probe, arrival):
+                groups[reason, str(probe.sender), arrival.place.name].append(arrival)
+        descriptions = []
+        for (reason, sender, place), arrivals in sorted(groups.items()):
+            arrival = arrivals[0]
+            packet = self.probes[arrival.number].packet
+            lines = [f"- {reason}: from {sender} to {place}, {len(arrivals)} times"]
+            lines.append(f"    sent:    {self.describe([packet])}")
+            lines += [f"    arrived: {self.describe(arrival.headers)}"] if arrival.headers else []
+            lines.append(f"    frame:   {build(packet, arrival.number).hex()}")
+            descriptions.append("\n".join(lines))
+        return [*descriptions, *self.host_reactions()]
+
+    def host_reactions(self) -> Iterator[str]:
+        """Yield each sign that a host has processed the ARP or neighbour discovery packets of a sender."""
+        for sender in self.example.senders:
+            replies = self.listeners.address_replies[sender]
+            for mac in sorted({reply.source_mac for reply in replies} & set(self.host_macs.values())):
+                yield f"- {self.mac_owners[mac]} replied to ARP or neighbour discovery from {sender}"
+            for host in self.world.hosts.values():
+                for line in traces_on_host(host, self.macs[sender]):
+                    yield f"- {host.name} learned from {sender}: {line}"
+
+    def describe(self, headers: Sequence[Packet]) -> str:
+        """Return the headers as text, with the name of the device that owns each MAC address."""
+        text = " | ".join(map(str, headers))
+        for mac, owner in self.mac_owners.items():
+            text = text.replace(mac, f"{mac} [{owner}]")
+        return text

@@ -1,0 +1,125 @@
+"""Describes a generated topology in the terms that the oracle needs. This module imports no product code."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
+from typing import Any, Literal
+
+Address = IPv4Address | IPv6Address
+Subnet = IPv4Network | IPv6Network
+
+PROBE_PORTS = (7000, 7001)
+"""Probes go to these ports, and the generated ACL rules and port forwards name them."""
+
+CONTROL_PORT = 7999
+"""Every generated ACL allows this UDP port, so that positive controls and barriers always arrive."""
+
+TUNNEL_PORTS = {"vxlan": 4789, "geneve": 6081}
+"""The UDP ports are assigned in RFC 7348 section 5 and RFC 8926 section 3.3."""
+
+
+@dataclass(eq=False)
+class Network:
+    name: str
+    tenant: str
+    subnets: list[Subnet]
+    router: Router | None = None
+    has_dhcp: bool = False
+
+    def addresses(self, number: int) -> list[Address]:
+        """Return the address with this host number in each subnet. The IPv4 address comes first."""
+        return [subnet[number] for subnet in self.subnets]
+
+    @property
+    def gateways(self) -> list[Address]:
+        return self.addresses(1)
+
+
+@dataclass(frozen=True)
+class Rule:
+    """An ACL rule. A field that is None matches every packet."""
+
+    direction: str
+    action: str
+    protocol: str | None = None
+    port: int | None = None
+    peers: tuple[Subnet, ...] | None = None
+
+
+@dataclass(eq=False)
+class Station:
+    """An interface in a network namespace, from which the test sends and at which the test listens.
+
+    The file declares a station of the kind `endpoint` on an Open vSwitch bridge, and a station of the kind
+    `bridged` on a Linux bridge. The test creates an `external` station behind `host_device`. A trunk has one
+    external station for each VLAN, and these stations share their namespace and device.
+    """
+
+    namespace: str
+    network: Network
+    addresses: list[Address]
+    kind: Literal["endpoint", "bridged", "external"]
+    host: str
+    bridge: str = ""
+    device: str = "eth0"
+    host_device: str = ""
+    vlan: int | None = None
+    has_port_security: bool = False
+    rules: list[Rule] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        vlan = f", VLAN {self.vlan}" if self.vlan else ""
+        return f"{self.namespace}:{self.device} ({self.kind} in {self.network.name}{vlan})"
+
+
+@dataclass(frozen=True)
+class Translation:
+    """A floating IP, or a port forward if `protocol` and `port` are set."""
+
+    address: Address
+    target: Station
+    protocol: str | None = None
+    port: int | None = None
+
+
+@dataclass(eq=False)
+class Router:
+    networks: list[Network]
+    outside: Network | None = None
+    outer_addresses: list[Address] = field(default_factory=list)
+    translations: list[Translation] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class HostMembership:
+    """The host joins a network through a veth pair, as docs/topology.md describes."""
+
+    host: str
+    network: Network
+    device: str = "host0"
+    uplink_device: str = "host0-net"
+
+
+@dataclass
+class Example:
+    """A topology file, together with the facts from which the generator wrote the file."""
+
+    seed: int
+    document: dict[str, Any]
+    networks: list[Network] = field(default_factory=list)
+    routers: list[Router] = field(default_factory=list)
+    stations: list[Station] = field(default_factory=list)
+    senders: list[Station] = field(default_factory=list)
+    """These stations misbehave, one after the other."""
+    host_membership: HostMembership | None = None
+    vlans: list[int] = field(default_factory=list)
+    vnis: list[int] = field(default_factory=list)
+
+    def members(self, network: Network) -> list[Station]:
+        return [station for station in self.stations if station.network is network]
+
+    def sharing_device(self, station: Station) -> list[Station]:
+        """Return the stations that use the device of this station, including the station itself."""
+        device = station.namespace, station.device
+        return [other for other in self.stations if (other.namespace, other.device) == device]
