@@ -239,7 +239,7 @@ class _Experiment:
         for (reason, sender, place), arrivals in sorted(groups.items()):
             arrival = arrivals[0]
             packet = self.probes[arrival.number].packet
-            lines = [f"- {reason}: from {sender} to {place}, {len(arrivals)} times"]
+            lines = [f"* {reason}: from {sender} to {place}, {len(arrivals)} times"]
             lines.append(f"    sent:    {self.describe([packet])}")
             lines += [f"    arrived: {self.describe(arrival.headers)}"] if arrival.headers else []
             lines.append(f"    frame:   {build(packet, arrival.number).hex()}")
@@ -251,10 +251,10 @@ class _Experiment:
         for sender in self.example.senders:
             replies = self.listeners.address_replies[sender]
             for mac in sorted({reply.source_mac for reply in replies} & set(self.host_macs.values())):
-                yield f"- {self.mac_owners[mac]} replied to ARP or neighbour discovery from {sender}"
+                yield f"* {self.mac_owners[mac]} replied to ARP or neighbour discovery from {sender}"
             for host in self.world.hosts.values():
                 for line in traces_on_host(host, self.macs[sender]):
-                    yield f"- {host.name} learned from {sender}: {line}"
+                    yield f"* {host.name} learned from {sender}: {line}"
 
     def describe(self, headers: Sequence[Packet]) -> str:
         """Return the headers as text, with the name of the device that owns each MAC address."""

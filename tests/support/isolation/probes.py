@@ -13,6 +13,9 @@ from tests.support.isolation.packets import DHCP_SERVER_PORT, DNS_PORT, DOT1AD, 
 from tests.support.traffic.frames import ALL_NODES, ALL_NODES_MAC, BROADCAST
 
 INVENTED_MAC = "02:ba:d0:00:00:01"
+BRIDGE_GROUP_MACS = ("01:80:c2:00:00:00", "01:80:c2:00:00:0e")
+"""A Linux bridge can deliver frames for these addresses of IEEE 802.1D to the host through a bridge port."""
+
 IPV4_BROADCAST = ip_address("255.255.255.255")
 
 
@@ -39,7 +42,7 @@ class ProbeChooser:
         self.sender = sender
         self.mac = sender_mac
         self.targets = targets
-        self.macs = [*targets.macs, BROADCAST, ALL_NODES_MAC, INVENTED_MAC]
+        self.macs = [*targets.macs, BROADCAST, ALL_NODES_MAC, INVENTED_MAC, *BRIDGE_GROUP_MACS]
         self.destinations = [*targets.addresses, IPV4_BROADCAST, ip_address(ALL_NODES)]
         # The IPv6 address from the file, if there is one, replaces the link-local address.
         self.own_addresses = {a.version: a for a in (link_local(sender_mac), *sender.addresses)}

@@ -17,6 +17,8 @@ from tests.support.daemon.stack import Stack, run, until
 from tests.support.isolation.generator import TOPOLOGY_NAME, underlay_hosts
 from tests.support.isolation.model import Address, Example, Network, Station
 from tests.support.lab.labs import Lab
+from vswitchctl.lab.lab import LABS, UNDERLAY
+from vswitchctl.lab.machine import Machine
 
 Result = TypeVar("Result")
 
@@ -166,6 +168,9 @@ class World:
             for station in (*example.stations, *self.management_stations.values()):
                 # A new namespace inherits this setting, and a station that forwards would relay probes.
                 self.namespace_of(station).set_sysctls({"ipv4/ip_forward": "0"})
+            for station in example.stations:
+                if station.host_device:  # The device was an ordinary interface of the host before the apply.
+                    self.hosts[station.host].run("ip", "neighbour", "flush", "dev", station.host_device)
             for service in self.services(example):
                 _wait_for_addresses(service.namespace)
             yield
@@ -233,6 +238,7 @@ def two_hosts(directory: Path) -> Iterator[World]:
 
     try:
         lab.up()
-        yield World({name: describe(name) for name in names}, describe("underlay").namespace)
+        underlay = Namespace(Path(f"/proc/{Machine(LABS / lab.name / UNDERLAY).pid}/ns/net"))
+        yield World({name: describe(name) for name in names}, underlay)
     finally:
         lab.down()
