@@ -25,9 +25,9 @@ def test_no_forbidden_packet_arrives(stack: Stack, tmp_path: Path, seed: int) ->
 
 @pytest.mark.zones
 def test_no_forbidden_packet_passes_acls_or_nat(stack: Stack, tmp_path: Path) -> None:
+    """The emulated VM is slow, so each sender sends only a sample of its probes."""
     check_isolation(single_host(stack), 2, tmp_path, max_probes=500)
 
 
-@pytest.mark.parametrize("seed", [107])
-def test_no_forbidden_packet_arrives_across_hosts(lab_world: World, tmp_path: Path, seed: int) -> None:
-    check_isolation(lab_world, seed, tmp_path, has_zones=False)
+def test_no_forbidden_packet_arrives_across_hosts(lab_world: World, tmp_path: Path) -> None:
+    check_isolation(lab_world, 107, tmp_path, has_zones=False)

@@ -17,6 +17,6 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         yield world
 
 
-@pytest.mark.parametrize("seed", [pytest.param(100, marks=pytest.mark.default), *range(101, 105)])
+@pytest.mark.parametrize("seed", [*range(100, 105), pytest.param(105, marks=pytest.mark.default)])
 def test_no_forbidden_packet_arrives(world: World, tmp_path: Path, seed: int) -> None:
     check_isolation(world, seed, tmp_path)

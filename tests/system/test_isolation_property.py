@@ -10,8 +10,13 @@ from tests.support.daemon.stack import Stack
 from tests.support.isolation.check import check_isolation
 from tests.support.isolation.world import single_host
 
-DEFAULT_SEEDS = ()
-SEEDS = [pytest.param(seed, marks=[pytest.mark.default] * (seed in DEFAULT_SEEDS)) for seed in range(12)]
+DEFAULT_SEEDS = (2, 14)
+"""Both examples have a Linux bridge, NAT, and ACLs in a network with DHCP, IPv6 and no router.
+
+If you change the generator, choose seeds that have these features again.
+"""
+
+SEEDS = [pytest.param(seed, marks=pytest.mark.default if seed in DEFAULT_SEEDS else ()) for seed in range(16)]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
