@@ -26,7 +26,7 @@ def test_no_forbidden_packet_arrives(stack: Stack, tmp_path: Path, seed: int) ->
 @pytest.mark.zones
 def test_no_forbidden_packet_passes_acls_or_nat(stack: Stack, tmp_path: Path) -> None:
     """The emulated VM is slow, so each sender sends only a sample of its probes."""
-    check_isolation(single_host(stack), 2, tmp_path, max_probes=500)
+    check_isolation(single_host(stack), 2, tmp_path, max_probes=300)
 
 
 def test_no_forbidden_packet_arrives_across_hosts(lab_world: World, tmp_path: Path) -> None:

@@ -158,8 +158,8 @@ class World:
                 if station.host_device:
                     self._add_external_machine(station, cleanup)
                 if station.host_device and is_userspace:
-                    # On the userspace datapath the host's IP stack also receives the frames of an uplink.
-                    # The administrator owns that device, so the test closes it in the same role.
+                    # On the userspace datapath, the host's IP stack also receives the frames of an uplink.
+                    # vswitchctl does not filter that device, so the test protects the host with sysctls.
                     settings = {name.format(station.host_device): v for name, v in CLOSED_DEVICE.items()}
                     self.hosts[station.host].namespace.set_sysctls(settings)
             self._join_host(example, cleanup)
