@@ -1,0 +1,24 @@
+"""On one host, no packet arrives that a randomly generated topology forbids, whatever a station sends."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.daemon.stack import Stack
+from tests.support.isolation.check import check_isolation
+from tests.support.isolation.world import single_host
+
+DEFAULT_SEEDS = (2, 14)
+"""Both examples have a Linux bridge, NAT, and ACLs in a network with DHCP, IPv6 and no router.
+
+If you change the generator, choose seeds that have these features again.
+"""
+
+SEEDS = [pytest.param(seed, marks=pytest.mark.default if seed in DEFAULT_SEEDS else ()) for seed in range(16)]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_forbidden_packet_arrives(reused: Stack, tmp_path: Path, seed: int) -> None:
+    check_isolation(single_host(reused), seed, tmp_path)
