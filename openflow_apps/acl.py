@@ -52,7 +52,7 @@ from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var, flow
 from vswitchctl.pipeline.fields import Field
-from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, punt
+from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, tenant_punt
 from vswitchctl.pipeline.registers import (
     ACL_SET,
     DENIED,
@@ -196,7 +196,7 @@ class Stage:
 
         Only the port that a packet is for may answer it, and among a flood's copies that port is unknown.
         """
-        punted = [punt(Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER)]
+        punted = tenant_punt(Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER, self.commit)
         match: Match = {REJECTED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
         if self.inbound:
             match = {**match, FLOODED: 0}

@@ -15,8 +15,8 @@ from vswitchctl.pipeline.actions import Action, conjunction, load
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, MatchValue, Template, Var
 from vswitchctl.pipeline.fields import Field
-from vswitchctl.pipeline.punt import Opcode, punt
-from vswitchctl.pipeline.registers import ACL_SET, DENIED, REJECTED, Bits
+from vswitchctl.pipeline.punt import Opcode, tenant_punt
+from vswitchctl.pipeline.registers import ACL_SET, DENIED, PUNT_RULE, REJECTED, Bits
 from vswitchctl.pipeline.tables import Table
 
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
@@ -50,7 +50,7 @@ SHAPES_KEPT = 4096
 
 _SET = Var("set")
 _CLAUSES = {position: conjunction(Var("conjunction"), position, 2) for position in (1, 2)}
-_DENY, _REJECT, _LOG = load(DENIED, 1), load(REJECTED, 1), punt(Opcode.LOG)
+_DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE, Var("rule"))
 
 
 class Side(NamedTuple):
@@ -138,7 +138,7 @@ class _Writer:
         if rule.reject:
             actions.append(_REJECT)
         if log:
-            actions.append(_LOG)
+            actions += [_NAME_RULE, *tenant_punt(Opcode.LOG, side.acl)]
         if rule.stateful or rule.reject:
             goto = side.commit
         return actions, goto
@@ -159,6 +159,8 @@ class _Writer:
                 values[target.name] = wanted[0]
         template = _shape(self._side.acl, tuple(shape.items()), tuple(actions), goto)
         values |= {"set": self._number, "priority": self._priority}
+        if "rule" in template.vars:
+            values["rule"] = self._cookie
         if terms.field is None:
             return (template(self._cookie, **values),)
         return template.each(self._cookie, terms.field.name, terms.values, **values)

@@ -22,7 +22,7 @@ from vswitchctl.pipeline.actions import Action, copy_spec, load, move, resubmit,
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, MatchValue, Template, Var, flow
 from vswitchctl.pipeline.fields import Field
-from vswitchctl.pipeline.punt import Opcode, punt
+from vswitchctl.pipeline.punt import Opcode, tenant_punt
 from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS, Bits
 from vswitchctl.pipeline.tables import (
     FLOATING,
@@ -101,10 +101,11 @@ _NEIGHBOUR = {
     )
     for number, version in _VERSIONS.items()
 }
+_ASK = tenant_punt(Opcode.NEXT_HOP, FLOATING_KNOWN)
 _KNOWN = (
     Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LATELY}, goto=L2_LOOKUP),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LONG_AGO}, [punt(Opcode.NEXT_HOP)], goto=L2_LOOKUP),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: UNKNOWN}, [punt(Opcode.NEXT_HOP)]),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=L2_LOOKUP),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: UNKNOWN}, _ASK),
 )
 
 

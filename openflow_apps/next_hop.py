@@ -20,7 +20,7 @@ from vswitchctl.pipeline.actions import Action, Spec, copy_spec, learn, load, lo
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.ip import version_of
-from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, punt
+from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, tenant_punt
 from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS, OUT_PORT, Bits
 from vswitchctl.pipeline.tables import (
     CT_TO,
@@ -60,10 +60,11 @@ _NEXT_HOP = {
     )
     for version, count in _WORDS.items()
 }
+_ASK = tenant_punt(Opcode.NEXT_HOP, NEXT_HOP_KNOWN)
 _KNOWN = [
     Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LATELY}, goto=CT_TO),
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LONG_AGO}, [punt(Opcode.NEXT_HOP)], goto=CT_TO),
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: UNKNOWN}, [punt(Opcode.NEXT_HOP)]),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=CT_TO),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: UNKNOWN}, _ASK),
 ]
 
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 
-from openflow_apps import storm_control
+from openflow_apps import packet_in_shares, storm_control
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort
@@ -34,6 +34,7 @@ from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import (
     CT_FROM,
     OUTPUT,
+    PUNT,
     QOS_FROM,
     QOS_FROM_PACKETS,
     QOS_TO,
@@ -138,11 +139,14 @@ def _both(
 
 @dataclass(frozen=True)
 class Qos:
-    """App: rate limits, storm control and DSCP marking."""
+    """App: rate limits, storm control, DSCP marking, and the tenants' shares of packet-ins."""
 
     name: str = "qos"
-    tables: tuple[Table, ...] = (QOS_FROM, QOS_FROM_PACKETS, STORM, UNKNOWN_STORM, QOS_TO, QOS_TO_PACKETS)
-    reads: tuple[str, ...] = ("owner", "networks", "ports")
+    tables: tuple[Table, ...] = (
+        *(QOS_FROM, QOS_FROM_PACKETS, STORM, UNKNOWN_STORM),
+        *(QOS_TO, QOS_TO_PACKETS, PUNT),
+    )
+    reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats")
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Every flow of one bridge's limits."""
@@ -157,12 +161,14 @@ class Qos:
             yield from limited_port.sending()
             yield from storm_control.port_flows(port.ofport, limits)
             yield from limited_port.receiving()
+        yield from packet_in_shares.share_flows(switch)
 
     def meters(self, switch: Switch) -> Iterator[Meter]:
         """The meters of these flows."""
         for port in switch.ports:
             if port.limits is not None:
                 yield from _meters(port.limits)
+        yield from packet_in_shares.share_meters(switch)
 
 
 APP = Qos()

@@ -29,7 +29,7 @@ from vswitchctl.model.conntrack import ASKED, ENDED, FROM_PORT, KNOWN, TOLD
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import ct, encoded, load, move
 from vswitchctl.pipeline.encode import Match, Template
-from vswitchctl.pipeline.punt import OFPP_CONTROLLER, Opcode, PacketIn, PacketOut, continue_in, punt
+from vswitchctl.pipeline.punt import OFPP_CONTROLLER, Opcode, PacketIn, PacketOut, continue_in, tenant_punt
 from vswitchctl.pipeline.registers import ASKING, DENIED, FLOODED, NETWORK, OUT_PORT, REJECTED, ZONE, Bits
 from vswitchctl.pipeline.tables import (
     ACL_FROM,
@@ -80,7 +80,7 @@ class Stage(NamedTuple):
         """Flows that a bridge with rules needs once in tables acl_set and commit."""
         yield from self._committing()
         yield Template(self.commit, UNTOLD, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
-        yield Template(self.commit, JUDGED, {ASKING: 1}, [punt(Opcode.ASKED)])
+        yield Template(self.commit, JUDGED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
         settled = [load(Bits(f.CT_MARK, bit.bit_length() - 1, 1, "ct_mark"), 0) for bit in (ENDED, ASKED)]
         go_on = [ct(ZONE, commit=True, execute=settled), *(() if self.inbound else (remembering(),))]
         for ip in IPS:
@@ -91,7 +91,7 @@ class Stage(NamedTuple):
             middle = (_ACK, _SYN | _RST | _ACK)
             for field, bits in ((f.CT_STATE, NEW), (f.CT_MARK, WAITS)):
                 match: Match = {**denied, field: (bits, bits), f.TCP_FLAGS: middle}
-                yield Template(self.commit, FORGOTTEN, match, [punt(Opcode.FORGOTTEN)])
+                yield Template(self.commit, FORGOTTEN, match, tenant_punt(Opcode.FORGOTTEN, self.commit))
             reset: Match = {**tcp, f.TCP_FLAGS: (_RST, _RST), f.CT_MARK: (WAITS, WAITS | TOLD)}
             yield Template(self.commit, RESET, reset)
             yield Template(self.commit, GOES_ON, {**tcp, f.CT_MARK: (WAITS, WAITS)}, go_on, self.next)

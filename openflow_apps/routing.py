@@ -26,12 +26,13 @@ from vswitchctl.pipeline.actions import Action, check_pkt_larger, dec_ttl, load,
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.ip import ETHERNET, version_of
-from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, punt
+from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, tenant_punt
 from vswitchctl.pipeline.registers import (
     GATEWAY_WORDS,
     NETWORK,
     NEXT_MTU,
     OUT_PORT,
+    ROUTED_FROM,
     ROUTER,
     SCRATCH,
     TOO_LARGE,
@@ -141,7 +142,7 @@ _TO_ROUTER = {
         GATEWAY,
         OTHER + 1,
         {NETWORK: Var("network"), f.ETH_DST: Var("mac"), f.ETH_TYPE: ip},
-        [load(ROUTER, Var("router"))],
+        [load(ROUTER, Var("router")), load(ROUTED_FROM, Var("network"))],
         goto=ROUTE,
     )
     for version, ip in _IP.items()
@@ -215,7 +216,7 @@ def _told(version: int, table: Table, priority: int, match: Match, opcode: Opcod
     words = GATEWAY_WORDS[: _BITS[version] // 32]
     loads = [load(word, Var(word.name)) for word in words]
     full_match: Match = {NETWORK: Var("network"), f.ETH_TYPE: _IP[version], **match}
-    return Template(table, priority, full_match, [*loads, punt(opcode)])
+    return Template(table, priority, full_match, [*loads, *tenant_punt(opcode, table)])
 
 
 _EXPIRED = {version: _told(version, ROUTE, EXPIRED, {f.IP_TTL: 1}, Opcode.TIME_EXCEEDED) for version in _IP}

@@ -23,7 +23,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import clone, ct, ct_clear, encoded, load
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
-from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut, punt
+from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut, tenant_punt
 from vswitchctl.pipeline.registers import ZONE, Bits
 from vswitchctl.pipeline.tables import (
     ACL_FROM,
@@ -79,7 +79,7 @@ class Stage(NamedTuple):
     def confirming(self) -> Iterator[Template]:
         """Flows in commit: a copy of the packet that renewed a connection goes to the daemon."""
         match: Match = {ZONE: Var("zone"), f.CT_MARK: (RENEWED, RENEWED)}
-        yield Template(self.commit, CONFIRM, match, [punt(Opcode.RENEWED)], goto=self.next)
+        yield Template(self.commit, CONFIRM, match, tenant_punt(Opcode.RENEWED, self.commit), goto=self.next)
 
 
 STAGES = (

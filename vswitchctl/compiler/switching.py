@@ -134,6 +134,7 @@ class _Switches:
                     gateway=plan.gateways.get(tag),
                     apart=self._apart(bridge, paths, branches),
                     split=(*self._split(bridge, paths, branches), *served),
+                    tenant=self.topology.networks[name].tenant,
                 )
             )  # fmt: skip
 

@@ -9,7 +9,7 @@ from typing import Literal
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.connection_views import MeterView, QueueView
-from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours
+from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
 from vswitchctl.model.queue import PortQueue
 from vswitchctl.pipeline.meters import meter_parts, meter_text
 
@@ -32,9 +32,15 @@ def meter_views(
     owner = names.bridge(bridge).owner
     stored = names.intent.get(owner.topology)
     ends = {number: end for end, number in (stored.meters if stored is not None else {}).items()}
+    tenants = (
+        {tag: stored.topology.networks[name].tenant for name, tag in stored.tags.items()} if stored else {}
+    )
     for identifier, value in sorted(meters.items()):
         entity, direction, limits = "", "", ""
-        if is_ours(identifier):
+        if limits_packet_ins(identifier):
+            tenant = tenants.get((identifier - OURS.start) // SLOTS)
+            entity, direction, limits = f"tenants/{tenant}" if tenant else "", "out", "packet-ins"
+        elif is_ours(identifier):
             number, slot = divmod(identifier - OURS.start, SLOTS)
             direction, limits = KINDS[slot] if slot < len(KINDS) else ("", "")
             end = ends.get(number, "")

@@ -146,7 +146,7 @@ class MeterView(OnHost):
     topology: str = ""
     entity: str = Field("", description="'interfaces/web1:eth0'; '' of a foreign meter")
     direction: Literal["in", "out", ""] = Field("", description="seen from the interface")
-    limits: str = Field("", description="rate, packets, broadcast, multicast or unknown-unicast")
+    limits: str = Field("", description="rate, packets, broadcast, multicast, unknown-unicast or packet-ins")
     unit: Literal["kbps", "pps", ""] = ""
     rate: int = 0
     burst: int = Field(0, description="in kilobits or packets")

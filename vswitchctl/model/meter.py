@@ -21,6 +21,9 @@ many they take: 262,144 for netdev (dpif-netdev.c), at most 200,000 for the kern
 SLOTS = 8
 """Maximum number of meters of an interface or uplink: so many ids are reserved for each."""
 
+PACKET_IN_SLOT = 7
+"""The slot of the meters that limit a tenant's packet-ins. Their number is the tag of one of its networks."""
+
 NUMBERS = range(len(OURS) // SLOTS)
 """Numbers that interfaces and uplinks are given; a bridge belongs to one topology, so each starts anew."""
 
@@ -40,3 +43,22 @@ def meter_id(number: int, slot: int) -> int:
 
 def is_ours(identifier: int) -> bool:
     return identifier in OURS
+
+
+def limits_packet_ins(identifier: int) -> bool:
+    """Return whether the meter with this id limits the packet-ins of a tenant."""
+    return is_ours(identifier) and (identifier - OURS.start) % SLOTS == PACKET_IN_SLOT
+
+
+def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:
+    """Return the meters without the tenants' packet-in meters whose ids a datapath does not accept.
+
+    Flows work without such a meter: their packet-ins then pass the bridge's meter for controllers.
+    """
+    if highest_id >= OURS.stop:
+        return meters
+    return {
+        identifier: value
+        for identifier, value in meters.items()
+        if identifier <= highest_id or not limits_packet_ins(identifier)
+    }

@@ -103,7 +103,7 @@ class Peer(BaseModel):
 AnyPeer = Annotated[Peer, BeforeValidator(_peer)]
 
 MOST_LINES = 1000
-"""Maximum rate of a rule's log, in lines a second: as many packets as a bridge punts."""
+"""Maximum rate of a rule's log, in lines a second: as many packets as a bridge punts for a tenant."""
 
 
 class Log(BaseModel):

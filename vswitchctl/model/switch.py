@@ -278,6 +278,7 @@ class SwitchNetwork:
     gateway: int | None = None
     apart: tuple[int, ...] = ()
     split: tuple[tuple[int, tuple[int, ...]], ...] = ()
+    tenant: str = ""
 
 
 @dataclass(frozen=True, slots=True)

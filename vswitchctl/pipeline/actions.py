@@ -258,13 +258,20 @@ def ct_clear() -> Action:
     return Action("ct_clear", _nicira(_CT_CLEAR), frozenset({"ct_clear"}))
 
 
-def controller(userdata: bytes) -> Action:
+_CONTROLLER_METER = 5
+"""NXAC2PT_METER_ID in lib/ofp-actions.c of Open vSwitch."""
+
+
+def controller(userdata: bytes, meter: int = 0) -> Action:
     """Packet-in: a copy of the whole packet to the controller, with `userdata` for the reason.
 
-    Open vSwitch rate-limits them by the bridge's meter for controllers, before they leave the datapath.
+    Open vSwitch limits the copies by `meter` before they leave the datapath. If `meter` is 0 or does not
+    exist, Open vSwitch uses the bridge's meter for controllers (ofproto_fix_controller_action, ofproto.c).
     """
     userdata_property = pad((_u16(_USERDATA, 4 + len(userdata)) + userdata,))
-    return Action("controller", _nicira(_CONTROLLER, bytes(6), *userdata_property), frozenset({"controller"}))
+    meter_property = [_u16(_CONTROLLER_METER, 8) + _u32(meter)] if meter else []
+    parts = _nicira(_CONTROLLER, bytes(6), *userdata_property, *meter_property)
+    return Action("controller", parts, frozenset({"controller"}))
 
 
 OFPP_TABLE = 0xFFF9

@@ -143,9 +143,13 @@ def _ct(action: bytes) -> str:
 def _controller(action: bytes) -> str:
     """Raises KeyError on properties that we never send."""
     kind, length = unpack_from(">HH", action, 16)
-    if kind != 3 or not 4 <= length <= len(action) - 16 < length + 8:
+    if kind != 3 or not 4 <= length <= len(action) - 16:
         raise KeyError(kind)
-    return f"controller(userdata={action[20 : 16 + length].hex('.')})"
+    rest = action[16 + (length + 7 & ~7) :]
+    if rest and (len(rest) != 8 or unpack_from(">HH", rest) != (5, 8)):
+        raise KeyError(kind)
+    meter = f",meter_id={int.from_bytes(rest[4:], 'big')}" if rest else ""
+    return f"controller(userdata={action[20 : 16 + length].hex('.')}{meter})"
 
 
 def _output_trunc(action: bytes) -> str:

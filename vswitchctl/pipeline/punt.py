@@ -1,8 +1,8 @@
 """Packet-in and packet-out: packets that flows punt to the daemon, and its answers.
 
-A flow punts a copy by `punt`; the opcode in its userdata is the reason. The app that compiles such flows
-declares their handlers in `answers`. Without a daemon the copy is lost, and the packet itself goes as its
-flow says.
+A flow punts a copy with `tenant_punt`, and the opcode tells the daemon the reason. The app that compiles such
+flows declares their handlers in `answers`. Without a daemon the copy is lost, and the packet itself goes as
+its flow says.
 """
 
 from __future__ import annotations
@@ -10,16 +10,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from hashlib import blake2b
 from typing import Protocol, runtime_checkable
 
 from vswitchctl.errors import InternalError
 from vswitchctl.pipeline.actions import Action, controller, encoded, load, resubmit
 from vswitchctl.pipeline.app import App
-from vswitchctl.pipeline.registers import Bits
-from vswitchctl.pipeline.tables import Table
+from vswitchctl.pipeline.registers import PUNT_REASON, Bits
+from vswitchctl.pipeline.tables import PUNT, Table
 
 MAGIC = 0x76
 """First byte of our userdata, as of our cookies."""
+
+SHARED = bytes([MAGIC, 0])
+"""The start of the userdata in table punt. The tenant's share follows, and the opcode is in a register."""
 
 OFPP_CONTROLLER = 0xFFFFFFFD
 """OpenFlow 1.4.1 section 7.2.1: the in_port of an answer, so that it may leave by any port."""
@@ -55,7 +59,8 @@ class PacketIn:
     """A packet-in. Everything but `bridge` is untrusted.
 
     cookie, table: of the flow that sent it. fields: registers and in_port by name; those not there are 0.
-    data: the frame as it was in that table.
+    data: the frame as it was in that table. share: identifies the tenant, and is empty if none is known.
+    After `tenant_punt`, the cookie is meaningful only for `Opcode.LOG`.
     """
 
     bridge: str
@@ -64,6 +69,7 @@ class PacketIn:
     table: int
     fields: Mapping[str, int]
     data: bytes
+    share: bytes = b""
 
     def register(self, bits: Bits) -> int:
         """The value of named register bits."""
@@ -108,8 +114,22 @@ def answers_of(apps: Sequence[App]) -> dict[int, Answer]:
 
 
 def punt(opcode: Opcode) -> Action:
-    """Punt a copy of the packet to the daemon, with `opcode` as the reason."""
+    """Punt a copy of the packet to the daemon, limited by a meter that all tenants of the bridge share."""
     return controller(bytes([MAGIC, opcode]))
+
+
+def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
+    """Return the actions with which a flow of `table` punts a copy within the share of the packet's tenant.
+
+    The packet-in comes from table punt, so a register carries the opcode and the original table.
+    """
+    return [load(PUNT_REASON, table.id << 8 | opcode), resubmit(PUNT)]
+
+
+def send_in_share(tenant: str = "", meter: int = 0) -> Action:
+    """Return the controller action of table punt. A tenant has the same share on all bridges."""
+    share = blake2b(tenant.encode(), digest_size=6).digest() if tenant else b""
+    return controller(SHARED + share, meter)
 
 
 def opcode_of(userdata: bytes) -> int | None:

@@ -131,11 +131,14 @@ STORM = Table(
     next=frozenset({"ct_from"}),
     purpose="how many broadcasts and multicasts a port may send",
 )
+_PUNTS = frozenset({"controller", "punt_reason"})
 _RULE_MATCHES = frozenset(
     {"acl_set", "ct_state", "ct_mark", "conj_id", "dl_type", "nw_proto", "icmp_type", "icmpv6_type"}
     | {"tcp_dst", "udp_dst", "sctp_dst", "ip_frag", "ct_nw_proto", "ct_tp_src", "ct_tp_dst", "zone"}
 )
-_RULE_SETS = frozenset({"denied", "rejected", "conjunction", "controller", "ct", "ct_mark", "ct_clear"})
+_RULE_SETS = (
+    frozenset({"denied", "rejected", "conjunction", "ct", "ct_mark", "ct_clear", "punt_rule"}) | _PUNTS
+)
 _CT_MATCHES = _UDP | {"nw_dst", "icmp_type", "icmpv6_type", "mesh"}
 _COMMIT_MATCHES = frozenset(
     {"zone", "denied", "rejected", "flooded", "asking", "ct_state", "ct_mark", "dl_type", "dl_dst"}
@@ -163,15 +166,15 @@ ACL_FROM = Table(
     "acl_from",
     matches=_RULE_MATCHES | {"nw_dst", "ipv6_dst", "dl_dst"},
     sets=_RULE_SETS,
-    next=frozenset({"acl_set_from", "commit_from", "gateway"}),
+    next=frozenset({"acl_set_from", "commit_from", "gateway", "punt"}),
     purpose="the rules for what an interface sends",
 )
 COMMIT_FROM = Table(
     55,
     "commit_from",
     matches=_COMMIT_MATCHES,
-    sets=frozenset({"ct", "ct_mark", "controller", "remembered"}),
-    next=frozenset({"gateway"}),
+    sets=frozenset({"ct", "ct_mark", "remembered"}) | _PUNTS,
+    next=frozenset({"gateway", "punt"}),
     purpose="commits allowed connections to conntrack, ends those denied since, answers rejected packets",
 )
 NAT_OUT_DONE = Table(
@@ -196,6 +199,7 @@ GATEWAY = Table(
     | {"in_port", "network", "dl_dst", "arp_op", "arp_sha", "arp_spa", "arp_tpa"}
     | {"nd_target", "nd_sll", "nd_tll"},
     sets=frozenset({"router", "in_port", "out_port", "learn:next_hop_learned", "learn:floating_learned"})
+    | {"routed_from"}
     | {"dl_src", "dl_dst", "arp_op", "arp_sha", "arp_spa", "arp_tha", "arp_tpa"}
     | {"ipv6_src", "ipv6_dst", "icmpv6_type", "nd_reserved", "nd_options_type", "scratch"},
     next=frozenset({"gateway_nd", "route", "l2_learning", "output"}),
@@ -226,19 +230,19 @@ ROUTE = Table(
         "icmp_code",
     },
     sets=frozenset({"network", "in_port", "out_port", "dl_src", "dl_dst", "nw_src", "nw_dst", "nw_ttl"})
-    | {"ipv6_src", "ipv6_dst", "icmp_type", "icmpv6_type", "ct_clear", "scratch", "controller"}
+    | {"ipv6_src", "ipv6_dst", "icmp_type", "icmpv6_type", "ct_clear", "scratch", *_PUNTS}
     | {"too_large", "next_mtu", "remembered", "router"}
     | {bits.name for bits in (*GATEWAY_WORDS, *NEXT_HOP_WORDS)},
-    next=frozenset({"mtu", "neighbour", "floating", "nat_in", "l2_lookup", "ct_to", "acl_set_to"}),
+    next=frozenset({"mtu", "neighbour", "floating", "nat_in", "l2_lookup", "ct_to", "acl_set_to", "punt"}),
     purpose="the longest prefix decides the next network; echo requests to a gateway are answered",
 )
 MTU = Table(
     63,
     "mtu",
     matches=frozenset({"router", "network", "dl_type", "nw_dst", "ipv6_dst", "too_large"}),
-    sets=frozenset({"network", "in_port", "dl_src", "dl_dst", "nw_ttl", "controller"})
+    sets=frozenset({"network", "in_port", "dl_src", "dl_dst", "nw_ttl", *_PUNTS})
     | {bits.name for bits in (*GATEWAY_WORDS, *NEXT_HOP_WORDS)},
-    next=frozenset({"neighbour", "floating", "l2_lookup"}),
+    next=frozenset({"neighbour", "floating", "l2_lookup", "punt"}),
     purpose="what does not fit into the next network ends here, and its sender is told",
 )
 NEIGHBOUR = Table(
@@ -269,8 +273,8 @@ FLOATING_KNOWN = Table(
     67,
     "floating_known",
     matches=frozenset({"next_hop_mac"}),
-    sets=frozenset({"controller"}),
-    next=frozenset({"l2_lookup"}),
+    sets=_PUNTS,
+    next=frozenset({"l2_lookup", "punt"}),
     purpose="has the daemon ask where none did, or none did lately",
 )
 NAT_IN = Table(
@@ -342,8 +346,8 @@ NEXT_HOP_KNOWN = Table(
     86,
     "next_hop_known",
     matches=frozenset({"next_hop_mac"}),
-    sets=frozenset({"controller"}),
-    next=frozenset({"ct_to"}),
+    sets=_PUNTS,
+    next=frozenset({"ct_to", "punt"}),
     purpose="has the daemon ask where that is not known, or was not heard lately",
 )
 NAT_OUT = Table(
@@ -377,15 +381,15 @@ ACL_TO = Table(
     "acl_to",
     matches=_RULE_MATCHES | {"remembered", "nw_src", "ipv6_src", "dl_src"},
     sets=_RULE_SETS,
-    next=frozenset({"acl_set_to", "commit_to", "qos_to"}),
+    next=frozenset({"acl_set_to", "commit_to", "qos_to", "punt"}),
     purpose="the rules for what goes to an interface",
 )
 COMMIT_TO = Table(
     105,
     "commit_to",
     matches=_COMMIT_MATCHES,
-    sets=frozenset({"ct", "ct_mark", "controller"}),
-    next=frozenset({"qos_to"}),
+    sets=frozenset({"ct", "ct_mark"}) | _PUNTS,
+    next=frozenset({"qos_to", "punt"}),
     purpose="commits allowed connections to conntrack, ends those denied since, answers rejected packets",
 )
 QOS_TO = Table(
@@ -419,6 +423,13 @@ LAN_TO = Table(
     sets=frozenset({"output", "vlan_vid", "dl_src", "arp_sha", "arp_spa", "ipv6_src", "nd_sll", "nd_tll"}),
     purpose="out to a physical LAN, where a gateway's frames get the MAC that this host has for it",
 )
+PUNT = Table(
+    125,
+    "punt",
+    matches=frozenset({"network", "routed_from"}),
+    sets=frozenset({"controller"}),
+    purpose="sends a copy of the packet to the daemon, limited by the meter of the packet's tenant",
+)
 
 TABLES: tuple[Table, ...] = (
     *(CLASSIFY, UNDERLAY, BOND, LAN_FROM, PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS),
@@ -431,7 +442,7 @@ TABLES: tuple[Table, ...] = (
     *(L2_LEARNING, L2_LOOKUP, L2_LEARNED, FLOOD, UNKNOWN_STORM),
     *(NEXT_HOP, NEXT_HOP_LEARNED, NEXT_HOP_KNOWN, NAT_OUT),
     *(CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO),
-    *(QOS_TO, QOS_TO_PACKETS, OUTPUT, LAN_TO),
+    *(QOS_TO, QOS_TO_PACKETS, OUTPUT, LAN_TO, PUNT),
 )
 
 BY_ID: dict[int, Table] = {table.id: table for table in TABLES}

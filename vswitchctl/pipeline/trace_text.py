@@ -9,6 +9,8 @@ import re
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from vswitchctl.pipeline.tables import PUNT
+
 _RULE = re.compile(r"^( *)(\d+)\. (?:(No match)\.|(?:(.*), )?priority (\d+)(?:, cookie (0x[0-9a-f]+))?)")
 _BRIDGE = re.compile(r'^( *)bridge\("([^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
@@ -110,11 +112,12 @@ class _Reader:
     measures: tuple[int, int] | None = None
     long: bool = False
     measured: Measured | None = None
+    punt_column: int | None = None
 
     def line(self, line: str) -> None:
         text = line.strip()
         indent = len(line) - len(line.lstrip())
-        if self._is_of_long_ones(line, text, indent):
+        if self._is_of_long_ones(line, text, indent) or self._is_in_punt_table(line, indent):
             return
         if bridge := _BRIDGE.match(line):
             self._enter(len(bridge[1]), bridge[2])
@@ -127,6 +130,14 @@ class _Reader:
                     self.outputs.pop()
             else:
                 self._action(text, indent)
+
+    def _is_in_punt_table(self, line: str, indent: int) -> bool:
+        """Return whether a line belongs to table punt, which handles only a copy of the packet."""
+        if self.punt_column is not None and indent > self.punt_column:
+            return True
+        rule = _RULE.match(line)
+        self.punt_column = indent if rule and int(rule[2]) == PUNT.id else None
+        return self.punt_column is not None
 
     def _is_of_long_ones(self, line: str, text: str, indent: int) -> bool:
         """Whether a line is of the branch for long packets.

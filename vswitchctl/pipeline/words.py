@@ -13,8 +13,19 @@ from vswitchctl.model.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED
 from vswitchctl.pipeline.fields import ETH_TYPE_ARP, ETH_TYPE_IPV4, ETH_TYPE_IPV6
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import Opcode
-from vswitchctl.pipeline.registers import ACL_SET, NETWORK, OUT_PORT, REGISTERS, ROUTER, TOO_LARGE, Bits
-from vswitchctl.pipeline.tables import BY_ID
+from vswitchctl.pipeline.registers import (
+    ACL_SET,
+    NETWORK,
+    OUT_PORT,
+    PUNT_REASON,
+    PUNT_RULE,
+    REGISTERS,
+    ROUTED_FROM,
+    ROUTER,
+    TOO_LARGE,
+    Bits,
+)
+from vswitchctl.pipeline.tables import BY_ID, PUNT
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,17 +93,18 @@ def _register_words(name: str, text: str, names: Names) -> str:
 
 
 def _value_words(bits: Bits, value: int, names: Names) -> str:
-    if bits is NETWORK:
-        return f"network {names.networks.get(value, value)}"
+    if bits in (NETWORK, ROUTED_FROM):
+        return f"{bits.name.replace('_', ' ')} {names.networks.get(value, value)}"
     if bits is OUT_PORT:
         return f"out by {_port(str(value), names)}" if value else "no port chosen"
     if bits is ACL_SET:
         return f"ACLs {names.sets.get(value, hex(value))}"
     if bits is ROUTER:
         return f"router {names.routers.get(value, value)}"
-    if bits.width == 1:
-        return bits.name if value else f"not {bits.name}"
-    return f"{bits.name} {value}"
+    if bits is PUNT_REASON:
+        return _punt_words(value & 0xFF)
+    flag = bits.name if value else f"not {bits.name}"
+    return flag if bits.width == 1 else f"{bits.name} {value}"
 
 
 _FLAGS = ("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat")
@@ -133,7 +145,13 @@ def split_actions(text: str) -> list[str]:
     return [part for part in (*parts, text[start:]) if part]
 
 
+_PUNT_DETAIL = re.compile(rf"resubmit\(,{PUNT.id}\)|\w+:0x\w{{16}}->{PUNT_RULE.field.name}(\[\])?")
+"""The actions that accompany the load of `punt_reason`, which alone says "tell the daemon"."""
+
+
 def _action_words(action: str, names: Names) -> str:
+    if _PUNT_DETAIL.fullmatch(action):
+        return ""
     kind, _, rest = action.partition(":")
     if kind == "goto_table":
         return f"then {table_word(_number(rest))}"
@@ -174,9 +192,14 @@ def _ct_words(match: re.Match[str], _: Names) -> str:
 
 
 def _controller_words(match: re.Match[str], _: Names) -> str:
+    words = _punt_words(_number("0x" + match[1][3:5]))
+    return f"{words} within limit {match[2]}" if match[2] else words
+
+
+def _punt_words(number: int) -> str:
     try:
-        opcode = Opcode(int(match[1].split(".")[1], 16))
-    except (ValueError, IndexError):
+        opcode = Opcode(number)
+    except ValueError:
         return "tell the daemon"
     return f"tell the daemon ({opcode.name.lower().replace('_', ' ')})"
 
@@ -237,7 +260,11 @@ _CALLS = (
     (re.compile(r"clone\((.*)\)$"), lambda found, names: f"a copy ({action_words(found[1], names)})"),
     (re.compile(r"learn\(.*"), lambda found, _: "learn where the sender is"),
     (re.compile(r"conjunction\(\d+,(\d+)/(\d+)\)$"), lambda found, _: f"condition {found[1]} of {found[2]}"),
-    (re.compile(r"controller\(userdata=([\da-f.]+)\)$"), _controller_words),
+    (re.compile(r"controller\(userdata=([\da-f.]+)(?:,meter_id=(\d+))?\)$"), _controller_words),
+    (
+        re.compile(rf"set_field:(\w+)/0xffff->{PUNT_REASON.field.name}$"),
+        lambda found, names: _value_words(PUNT_REASON, _number(found[1]), names),
+    ),
     (re.compile(r"meter:(\d+)$"), lambda found, _: f"within limit {found[1]}"),
     (re.compile(r"set_queue:(\d+)$"), lambda found, _: f"by queue {found[1]} where its port has that"),
     (re.compile(r"push_vlan:.*"), lambda found, _: ""),

@@ -10,6 +10,7 @@ from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.doctor.switch import LEAST
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
 from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.meter import limits_packet_ins
 from vswitchctl.model.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.state import DesiredState, ObservedOvs
 from vswitchctl.model.views import PlanView
@@ -152,7 +153,7 @@ def _refuse_incapable(
 
 
 def _refuse_meters(bridge: str, there: Loop, desired: DesiredState) -> None:
-    meters = desired.meters.get(bridge, {})
+    meters = [meter for meter in desired.meters.get(bridge, {}) if not limits_packet_ins(meter)]
     most = there.meters(bridge).most if meters else 0
     if meters and most < max(meters):
         raise Conflict(

@@ -8,6 +8,7 @@ from vswitchctl.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.flow import FlowKey, FlowValue, PartedTable
 from vswitchctl.model.intent import Stored
+from vswitchctl.model.meter import supported_meters
 from vswitchctl.model.plan import Action, Change, Kind
 from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs
 from vswitchctl.model.views import FlowCount, PlanView
@@ -79,7 +80,8 @@ def machine_view(
     wanted = {bridge for bridge in desired.flows if desired.ovs.bridges[bridge].owner.topology == name}
     for bridge in sorted(mine | wanted):
         meters = loop.meters(bridge) if bridge in mine else None
-        change = diff(desired.meters.get(bridge, {}), meters.owned if meters is not None else {})
+        wanted = desired.meters.get(bridge, {})
+        change = diff(supported_meters(wanted, meters.most), meters.owned) if meters else diff(wanted, {})
         views.extend(meter_changes(bridge, change, desired.meter_owners, stored))
         foreign += [f"meter {bridge}:{one}" for one in (meters.foreign if meters is not None else ())]
         delta = _flow_delta(loop, bridge, desired.flows.get(bridge), bridge in ovs.owned.bridges)

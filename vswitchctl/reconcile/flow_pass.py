@@ -11,10 +11,10 @@ from vswitchctl.drivers.openflow import ObservedFlows, OpenFlowDriver
 from vswitchctl.drivers.openflow.driver import SESSION_TIMEOUT
 from vswitchctl.errors import RetryableError, Unreachable
 from vswitchctl.model.flow import FlowKey, FlowTable, PartedTable, cookie, table_id
-from vswitchctl.model.meter import MeterTable
+from vswitchctl.model.meter import MeterTable, limits_packet_ins, supported_meters
 from vswitchctl.model.state import DesiredState, Owner
 from vswitchctl.pipeline.cookies import rule_number, without_rule
-from vswitchctl.pipeline.tables import RULE_TABLES
+from vswitchctl.pipeline.tables import PUNT, RULE_TABLES
 from vswitchctl.pipeline.zones import ZoneUse
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.passes import Doings, diff
@@ -204,13 +204,27 @@ class FlowPass:
 
     def _meter(self, bridge: str) -> None:
         """Add and change meters, before flows refer to them."""
-        desired, observed = self._desired.meters.get(bridge, {}), self.replica.meters(bridge).owned
-        delta = diff(desired, observed)
+        observed = self.replica.meters(bridge)
+        delta = diff(supported_meters(self._desired.meters.get(bridge, {}), observed.most), observed.owned)
         put = delta.add | {one: wanted for one, (_, wanted) in delta.change.items()}
         if delta:
             self.doings.meters.append((bridge, delta))
         if put:
             self._apply_meters(bridge, put, delta.change, ())
+        if any(map(limits_packet_ins, delta.add)):
+            self._bind_packet_in_meters(bridge)
+
+    def _bind_packet_in_meters(self, bridge: str) -> None:
+        """Write the flows of table punt again, so that they use the meters that were just added.
+
+        Open vSwitch looks up the meter of a controller action only when the flow is added, and keeps the flow
+        when the meter is deleted (ofproto_fix_controller_action in ofproto/ofproto.c).
+        """
+        flows = {key: value for key, value in self.replica.flows(bridge).owned.items() if key[0] == PUNT.id}
+        if flows:
+            progress = self._begin(f"flows of {bridge}", len(flows))
+            for failure in self._openflow.apply(bridge, flows, [], progress):
+                self._flow_failed(bridge, failure.key, flows, failure.message)
 
     def _unmeter(self, bridge: str) -> None:
         """Remove meters, once no flow refers to them."""

@@ -1,7 +1,7 @@
 """ACL logging: packets that matched a rule, as lines in the daemon's log and as events in its journal.
 
-The switch punts a copy of each such packet (`Opcode.LOG`), with the cookie of the rule's flow, at the rate of
-its controller meter; here each rule has a rate limit of its own for lines, and the rest is counted.
+The switch punts a copy of each such packet (`Opcode.LOG`) with the cookie of the rule, within the share of
+the packet's tenant. This module limits the lines of each rule and tenant, and counts the lines it leaves out.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class AclLog:
         self._clock = clock
         self._intent: Intent | None = None
         self._rules: dict[int, _Logged] = {}
-        self._rates: dict[int, _Rate] = {}
+        self._rates: dict[tuple[int, bytes], _Rate] = {}
         self.journal = journal or Journal()
         self._last = 0
 
@@ -83,7 +83,7 @@ class AclLog:
         logged = self._rule(packet.cookie)
         if logged is not None and logged.rule.log is not None:
             now = self._clock()
-            rate = self._rates.setdefault(packet.cookie, _Rate(now))
+            rate = self._rates.setdefault((packet.cookie, packet.share), _Rate(now))
             if rate.allows(logged.rule.log.rate, now):
                 self._write(logged, packet, rate.left_out)
                 rate.left_out = 0
@@ -109,7 +109,7 @@ class AclLog:
         else:
             if intent is not self._intent:
                 self._intent, self._rules = intent, _logged_rules(intent)
-                self._rates = {key: rate for key, rate in self._rates.items() if key in self._rules}
+                self._rates = {key: rate for key, rate in self._rates.items() if key[0] in self._rules}
         return self._rules.get(number)
 
     def _write(self, logged: _Logged, packet: PacketIn, left_out: int) -> None:
@@ -123,7 +123,8 @@ class AclLog:
         }  # fmt: skip
         self._last = number
         entity = f"acls/{logged.acl}"
-        self.journal.record(NewEvent(EventKind.ACL_LOG, _words(fields), logged.topology, entity, fields))
+        event = NewEvent(EventKind.ACL_LOG, _words(fields), logged.topology, entity, fields)
+        self.journal.record_all((event,), packet.share)
         extra = {"topology": logged.topology, "entity": entity, "bridge": packet.bridge}
         LOG.info("%s", _pairs(logged.topology, fields), extra=extra)
 

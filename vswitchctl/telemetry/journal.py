@@ -18,6 +18,7 @@ from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Any
 
+from vswitchctl.fair_queue import FairQueue
 from vswitchctl.model.events import EventFilter, EventKind, EventView, NewEvent
 
 KEPT = 10_000
@@ -85,13 +86,31 @@ class _Ring(Sequence[EventView]):
         return (self[index] for index in range(self.place(number), len(self)))
 
 
+class _FairRing(_Ring):
+    """A ring that makes room by discarding the oldest event of the tenant that has the most events in it."""
+
+    def __init__(self, size: int) -> None:
+        super().__init__(size)
+        self._numbers = FairQueue[int](size)
+
+    def append(self, event: EventView, share: bytes = b"") -> None:
+        self._kept.append(event)
+        discarded = self._numbers.put(share, event.number)
+        if discarded is not None:
+            del self._kept[bisect_right(self._kept, discarded, key=_number) - 1]
+            self.gone = max(self.gone, discarded)
+
+    def __getitem__(self, index: Any) -> Any:
+        return self._kept[index]
+
+
 class Journal:
     """Thread-safe; `record` does no I/O and never waits for subscribers."""
 
     def __init__(self, kept: int = KEPT, kept_of_acls: int = KEPT_OF_ACLS) -> None:
         self.life = secrets.token_hex(4)
         """Tells the numbers of this start of the daemon from those of another."""
-        self._acls, self._others = _Ring(kept_of_acls), _Ring(kept)
+        self._acls, self._others = _FairRing(kept_of_acls), _Ring(kept)
         self._changed = threading.Condition()
         self._last = 0
         self._wakes: tuple[Wake, ...] = ()
@@ -103,30 +122,31 @@ class Journal:
         """Write down events, one after the other, and wake subscribers once."""
         self.record_all(new_events)
 
-    def record_all(self, new_events: Iterable[NewEvent]) -> None:
-        """See `record`."""
+    def record_all(self, new_events: Iterable[NewEvent], share: bytes = b"") -> None:
+        """Record events as `record` does. `share` identifies the tenant that caused ACL log lines."""
         with self._changed:
             last_number = self._last
             for new_event in new_events:
-                self._add(new_event)
+                self._add(new_event, share)
             if self._last == last_number:
                 return
             self._changed.notify_all()
         for wake in self._wakes:
             wake()
 
-    def _add(self, new_event: NewEvent) -> None:
+    def _add(self, new_event: NewEvent, share: bytes) -> None:
         self._last += 1
         self._counts[new_event.kind] += int(new_event.fields.get("count", 1))
-        ring = self._acls if new_event.kind is EventKind.ACL_LOG else self._others
-        ring.append(
-            EventView.model_construct(
-                _FIELDS,
-                number=self._last, time=datetime.now(UTC), kind=new_event.kind,
-                topology=new_event.topology, entity=new_event.entity, message=new_event.message,
-                fields=new_event.fields,
-            )
+        event = EventView.model_construct(
+            _FIELDS,
+            number=self._last, time=datetime.now(UTC), kind=new_event.kind,
+            topology=new_event.topology, entity=new_event.entity, message=new_event.message,
+            fields=new_event.fields,
         )  # fmt: skip
+        if new_event.kind is EventKind.ACL_LOG:
+            self._acls.append(event, share)
+        else:
+            self._others.append(event)
 
     # -- reading -----------------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from vswitchctl.model.trace import Hop, Verdict
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import MAGIC, Opcode
+from vswitchctl.pipeline.registers import PUNT_REASON
 from vswitchctl.pipeline.tables import (
     ACL_FROM,
     ACL_TO,
@@ -48,7 +49,10 @@ _ONE_WAY = "; if its other direction passes elsewhere, rules with 'stateful: fal
 """A connection is invalid to conntrack where it sees the packets of one direction alone."""
 
 _MEASURE = re.compile(r"check_pkt_larger\((\d+)\)")
-_REJECTS = re.compile(rf"userdata={MAGIC:x}\.0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]\b")
+_REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
+_REJECTS = re.compile(
+    rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
+)
 """A packet-in that has the daemon answer the sender; behind a rule there may be others."""
 
 

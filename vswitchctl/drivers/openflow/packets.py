@@ -1,22 +1,24 @@
 """Packet-ins and packet-outs, with a rate limit (meter) in the switch and a bounded queue here.
 
 Bytes from a switch are untrusted: every length is checked before it is used. Packet-ins are answered in a
-thread of their own; a full queue drops the oldest, so the session never waits.
+thread of their own, which serves the tenants in turn. A full queue drops the oldest packet of the tenant that
+has the most packets waiting, so the session never waits.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from struct import error as StructError
 from struct import pack, unpack_from
 
 from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.wire import BUFFER, HEADER, NICIRA, MessageType, message
+from vswitchctl.fair_queue import FairQueue
 from vswitchctl.pipeline.fields import BY_HEADER, HAS_MASK
-from vswitchctl.pipeline.punt import OFPP_CONTROLLER, PacketIn, PacketOut, opcode_of
+from vswitchctl.pipeline.punt import OFPP_CONTROLLER, SHARED, Opcode, PacketIn, PacketOut, opcode_of
+from vswitchctl.pipeline.registers import PUNT_REASON, PUNT_RULE
 
 LOG = logging.getLogger(__name__)
 
@@ -24,14 +26,14 @@ WAITING = 1024
 """Maximum number of queued packet-ins: about a second's worth at RATE."""
 
 RATE, BURST = 1000, 50
-"""Rate limit of a bridge's packet-ins, in packets a second, and burst: Linux's limits for ICMP messages
-(icmp_msgs_per_sec and icmp_msgs_burst in its Documentation/networking/ip-sysctl.rst)."""
+"""The packets per second and the burst of a bridge's packet-ins that no tenant's meter limits. Linux limits
+ICMP messages to the same values (icmp_msgs_per_sec, icmp_msgs_burst in its ip-sysctl.rst)."""
 
 PACKET_OUT_XID = 0x80000000
 """The xid of all packet-outs, above those of requests: their errors have no waiting caller."""
 
 OFPM_CONTROLLER = 0xFFFFFFFE
-"""OpenFlow 1.4.1 section 7.3.4.4: the meter of all packet-ins."""
+"""OpenFlow 1.4.1 section 7.3.4.4: the meter of packet-ins whose action names no other meter."""
 
 _PACKET_IN2, _SET_PACKET_IN_FORMAT, _FORMAT = 30, 16, 2
 """NXT_PACKET_IN2, NXT_SET_PACKET_IN_FORMAT and NXPIF_NXT_PACKET_IN2, nicira-ext.h."""
@@ -96,7 +98,8 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
     """Parse an NXT_PACKET_IN2 from an owned flow; None for any other, or malformed ones."""
     try:
         properties = dict(_properties(data[HEADER.size + 8 :]))
-        opcode = opcode_of(properties.get(_USERDATA, b""))
+        userdata = properties.get(_USERDATA, b"")
+        opcode = opcode_of(userdata[:2] if userdata.startswith(SHARED) else userdata)
         if opcode is None or data[1] != MessageType.EXPERIMENTER:
             return None
         packet = properties[_PACKET]
@@ -105,7 +108,20 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
         fields = dict(_fields(properties.get(_METADATA, b"")))
     except (StructError, LookupError, ValueError):
         return None
-    return PacketIn(bridge, opcode, cookie, table, fields, packet)
+    if userdata.startswith(SHARED):
+        table, opcode = divmod(fields.get(PUNT_REASON.field.name, 0) & PUNT_REASON.mask, 0x100)
+        if opcode == Opcode.LOG:
+            cookie = fields.get(PUNT_RULE.field.name, 0)
+    return PacketIn(bridge, opcode, cookie, table, fields, packet, userdata[len(SHARED) :])
+
+
+def _share_of(data: bytes) -> bytes:
+    """Return the tenant's share of a packet-in without parsing its fields, or b"" if it names no tenant."""
+    try:
+        userdata = dict(_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
+    except (StructError, ValueError):
+        return b""
+    return userdata[len(SHARED) :] if userdata.startswith(SHARED) else b""
 
 
 def _properties(data: bytes) -> Iterator[tuple[int, bytes]]:
@@ -142,7 +158,7 @@ class PacketIns:
     def __init__(self, handle: Handler, send: Send) -> None:
         self._handle = handle
         self._send = send
-        self._waiting: deque[tuple[str, bytes]] = deque()
+        self._waiting = FairQueue[tuple[str, bytes]](WAITING)
         self._changed = threading.Condition()
         self._ending = False
         self._dropped = 0
@@ -163,11 +179,10 @@ class PacketIns:
 
     def put(self, bridge: str, data: bytes) -> None:
         """Queue a packet-in; called in a session's thread, and returns at once."""
+        share = _share_of(data) or bridge
         with self._changed:
-            if len(self._waiting) >= WAITING:
-                self._waiting.popleft()
+            if self._waiting.put(share, (bridge, data)) is not None:
                 self._dropped += 1
-            self._waiting.append((bridge, data))
             self._changed.notify()
 
     def close(self) -> None:
@@ -194,4 +209,4 @@ class PacketIns:
     def _next(self) -> tuple[str, bytes] | None:
         with self._changed:
             self._changed.wait_for(lambda: self._ending or self._waiting)
-            return None if self._ending else self._waiting.popleft()
+            return None if self._ending else self._waiting.take()

@@ -1,0 +1,68 @@
+"""Table punt: give each tenant its own share of a bridge's packet-ins.
+
+The flows that send a copy of a packet to the daemon resubmit to this table (`pipeline.punt.tenant_punt`). The
+table selects the tenant's meter. The meter is an argument of the controller action, so the meter drops only
+the copy, and a logged packet is still forwarded. The app `qos` owns the table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.model.flow import Flow
+from vswitchctl.model.meter import PACKET_IN_SLOT, Meter, meter_id
+from vswitchctl.model.state import Owner
+from vswitchctl.model.switch import Switch, SwitchNetwork
+from vswitchctl.pipeline import meters
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.encode import flow
+from vswitchctl.pipeline.punt import send_in_share
+from vswitchctl.pipeline.registers import NETWORK, ROUTED_FROM
+from vswitchctl.pipeline.tables import PUNT
+
+BY_SENDER, BY_NETWORK, DEFAULT = 110, 100, 0
+"""The priorities of the table. A routed packet counts for the network in which it was sent."""
+
+MAX_TENANT_RATE, BURST = 1000, 50
+"""The highest rate of a tenant in packets per second, and its burst. Linux limits ICMP messages to the same
+values (icmp_msgs_per_sec and icmp_msgs_burst in Documentation/networking/ip-sysctl.rst)."""
+
+BRIDGE_RATE, MIN_TENANT_RATE = 4000, 100
+"""The packets per second that the tenants of a bridge divide equally, and the lowest rate of a tenant."""
+
+
+def share_flows(switch: Switch) -> Iterator[Flow]:
+    """Return the flows of table punt. A bridge without ACLs and routers sends no packet-ins, and has none."""
+    if not _sends_packet_ins(switch):
+        return
+    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=cookie(switch.owner))
+    # Packets from the outer network of a NAT router count for the tenant that receives them.
+    routed = {network.tag for router in switch.routers for network in router.networks}
+    routed -= {nat.tag for nat in switch.nats}
+    meter_ids = _meter_ids(switch.networks)
+    for network in switch.networks:
+        actions, mark = [send_in_share(network.tenant, meter_ids[network.tenant])], cookie(network.owner)
+        yield flow(PUNT, BY_NETWORK, {NETWORK: network.tag}, actions, cookie=mark)
+        if network.tag in routed:
+            yield flow(PUNT, BY_SENDER, {ROUTED_FROM: network.tag}, actions, cookie=mark)
+
+
+def share_meters(switch: Switch) -> Iterator[Meter]:
+    """Return one meter for each tenant that has a network on the bridge."""
+    meter_ids = _meter_ids(switch.networks) if _sends_packet_ins(switch) else {}
+    for tenant, identifier in meter_ids.items():
+        rate = max(MIN_TENANT_RATE, min(MAX_TENANT_RATE, BRIDGE_RATE // len(meter_ids)))
+        owner = Owner(switch.owner.topology, f"tenants/{tenant}")
+        yield Meter(identifier, meters.packets(rate, BURST), owner)
+
+
+def _sends_packet_ins(switch: Switch) -> bool:
+    return bool(switch.routers or switch.next_hops) or any(port.acl is not None for port in switch.ports)
+
+
+def _meter_ids(networks: tuple[SwitchNetwork, ...]) -> dict[str, int]:
+    """Return the meter id of each tenant. The id follows from the lowest tag of the tenant's networks."""
+    meter_ids: dict[str, int] = {}
+    for network in sorted(networks, key=lambda network: network.tag):
+        meter_ids.setdefault(network.tenant, meter_id(network.tag, PACKET_IN_SLOT))
+    return meter_ids

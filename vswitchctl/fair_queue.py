@@ -1,0 +1,42 @@
+"""A bounded queue in which one busy sender can neither delay nor displace the items of other senders."""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Hashable
+from typing import Generic, TypeVar
+
+Item = TypeVar("Item")
+
+
+class FairQueue(Generic[Item]):
+    """Holds one FIFO queue for each share, and at most `size` items in total. It is not thread-safe."""
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+        self._length = 0
+        self._queues = OrderedDict[Hashable, deque[Item]]()
+
+    def __len__(self) -> int:
+        return self._length
+
+    def put(self, share: Hashable, item: Item) -> Item | None:
+        """Add an item. If that exceeds the size, drop the oldest item of the largest share and return it."""
+        self._queues.setdefault(share, deque()).append(item)
+        self._length += 1
+        if self._length <= self._size:
+            return None
+        return self._take_from(max(self._queues, key=lambda name: len(self._queues[name])))
+
+    def take(self) -> Item:
+        """Remove and return the next item, serving the shares in turn. The queue must not be empty."""
+        share = next(iter(self._queues))
+        self._queues.move_to_end(share)
+        return self._take_from(share)
+
+    def _take_from(self, share: Hashable) -> Item:
+        item = self._queues[share].popleft()
+        self._length -= 1
+        if not self._queues[share]:
+            del self._queues[share]
+        return item
