@@ -21,6 +21,9 @@ def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iter
     for owner, remark in sorted(remarks.items()):
         what, _, remedy = remark.reason.rpartition("; ")
         yield _finding(check="members", found=f"{owner.text}: {what or remedy}", remedy=remedy)
+    for name, stored in intent.items():
+        for claim in stored.refused_claims:
+            yield _finding(check="members", found=f"{name}: {claim.text}", remedy=claim.remedy)
     for network, users in obsolete(wanted.values(), domains):
         if users:
             yield _finding(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import socket
+import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
@@ -16,7 +18,7 @@ from vswitchctl.intent.commands import DeleteTopologyCommand, WritePolicyCommand
 from vswitchctl.intent.confirmations import ConfirmCommand, unconfirmed
 from vswitchctl.intent.connection import IntentConnection, IntentIdl, Transacted
 from vswitchctl.intent.history import DESTROYED_KEPT, document_of, form_of
-from vswitchctl.intent.member_rows import MembersCommand
+from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
 from vswitchctl.intent.node_command import MakeChange, WriteNodeCommand
 from vswitchctl.intent.own_rows import Handed, arrivals, handover, moves
@@ -83,7 +85,29 @@ class IntentDatabase:
         self._connection = IntentConnection(replica, timeout, on_change, on_arrivals)
         if on_transaction is not None:
             self._connection.on_transaction = on_transaction
-        self._replica = Replica(replica)
+        self._replica = Replica(replica, self.host)
+        self._replica.takeovers.wake_after = self._read_again_after
+        self._timer: threading.Timer | None = None
+        self._wake_times: list[float] = []
+
+    def _read_again_after(self, seconds: float) -> None:
+        """Read the intent again and call `on_change` when a takeover is due. The lock must be held."""
+        self._wake_times.append(time.monotonic() + seconds)
+        if self._timer is None:
+            self._start_timer()
+
+    def _start_timer(self) -> None:
+        self._timer = threading.Timer(self._wake_times[0] - time.monotonic(), self._takeover_is_due)
+        self._timer.daemon = True
+        self._timer.start()
+
+    def _takeover_is_due(self) -> None:
+        with self._connection.lock:
+            self._connection.idl.unread, self._timer = True, None
+            self._wake_times = [due for due in self._wake_times if due > time.monotonic()]
+            if self._wake_times and self._connection.is_running:
+                self._start_timer()
+        self._connection.call(self._connection.on_change)
 
     @property
     def connected(self) -> bool:
@@ -324,17 +348,19 @@ class IntentDatabase:
         nics: Collection[JoiningNic],
         known: Collection[Member] = (),
         lost: Collection[tuple[str, str]] = (),
+        running: Collection[str] = (),
     ) -> None:
         """Report the NICs on this host that joined a network by its name, and choose what they lack.
 
         known: reports that are gone, of which a NIC gets the same again. lost: (domain, MAC address) of those
-        with a dead former host: its reports do not count any more. Raises Unreachable, ApplyError.
+        with a dead former host: its reports stop counting unless it disputes that. running: the UUIDs of the
+        domains that are active on this host. Raises Unreachable, ApplyError.
         """
-        command = MembersCommand(self._replica, self.host, nics, known, lost)
+        command = MembersCommand(self._replica, self.host, nics, known, lost, running)
         with self._reading():
             done = command.done
         if not done:
-            self._connection.execute(command)
+            write_members(command, self._connection.execute)
 
     def handover(self, move: Move) -> str:
         """Unique identifier of a hand-over; '' where it was taken back. Raises Unreachable."""
@@ -492,6 +518,8 @@ class IntentDatabase:
     def close(self) -> None:
         """Disconnect. Calls after this raise Unreachable."""
         self._connection.close()
+        if (timer := self._timer) is not None:
+            timer.cancel()
 
     @contextmanager
     def _reading(self) -> Iterator[None]:

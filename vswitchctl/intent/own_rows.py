@@ -38,7 +38,8 @@ def members(tables: Any) -> Mapping[str, tuple[Member, ...]]:
     """Topology -> NICs that joined it by the name of a network, as reported by all hosts."""
     found = defaultdict[str, list[Member]](list)
     for row in tables[MEMBER].rows.values():
-        found[row.topology].append(Member(*(getattr(row, column) for column in Member._fields)))
+        if row.network:  # The other rows are notes: see `member_notes.py`.
+            found[row.topology].append(Member(*(getattr(row, column) for column in Member._fields)))
     return {topology: tuple(sorted(rows)) for topology, rows in found.items()}
 
 

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from types import MappingProxyType
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeVar, cast
 from uuid import UUID
 
 from vswitchctl.drivers.ovsidl import read_columns
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentIdl
+from vswitchctl.intent.member_claims import Claims, TakeoverClock, nic_identities
+from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import Handed, failed, members, moves
 from vswitchctl.intent.past import Past, past_of
 from vswitchctl.intent.rows import Key, Part, keyed, to_stored
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, TOPOLOGY, Table
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.members import Member, RefusedClaim
 from vswitchctl.model.moves import Move
 from vswitchctl.topology.current_hosts import Relocation
 from vswitchctl.topology.failures import NONE_FAILED, Failed
@@ -36,14 +38,19 @@ class _Entry:
     places: dict[UUID, Place]
     stored: Stored | None = None
     joined: MemberNodes = field(default_factory=MemberNodes)
+    claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_refused_claims))
     current: Latest[Stored] = field(default_factory=lambda: Latest(partial(_current, Relocation())))
 
 
 class Replica:
     """A view of the replica by topology. What did not change since the last call is not read again."""
 
-    def __init__(self, idl: IntentIdl) -> None:
+    def __init__(self, idl: IntentIdl, host: str = "") -> None:
         self._idl = idl
+        self._host = host
+        self.takeovers = TakeoverClock()
+        self._claims_outdated, self._claims_were_read = True, False
+        self._refused_claims: Mapping[str, tuple[RefusedClaim, ...]] = {}
         self._entries: dict[UUID, _Entry] = {}
         self._intent: Mapping[str, Stored] | None = None
         self._same_moves = Steady[Mapping[str, tuple[Move, ...]]]()
@@ -87,17 +94,39 @@ class Replica:
         """Topologies with their members, each at the host that reports it first: before any migration."""
         return {name: joined for name, _, joined in self._joined(self._refreshed().values())}
 
-    def _joined(self, entries: Iterable[_Entry]) -> Iterator[tuple[str, _Entry, Stored]]:
+    def _joined(self, entries: Collection[_Entry]) -> Iterator[tuple[str, _Entry, Stored]]:
         """Raises InvalidTopology."""
-        now = members(self._idl.tables)
-        # Where no member changed, the topology stays the same object, and is not compiled again.
-        before = self._members
-        self._members = {
-            name: before[name] if before.get(name) == some else some for name, some in now.items()
-        }
+        if self._claims_outdated:
+            self._decide_claims(entries)
         for entry in entries:
             name = entry.part.columns["name"]
-            yield name, entry, entry.joined(self._decoded(entry), self._members.get(name, ()))
+            joined = entry.joined(self._decoded(entry), self._members.get(name, ()))
+            yield name, entry, entry.claimed(joined, self._refused_claims.get(name, ()))
+
+    def _decide_claims(self, entries: Iterable[_Entry]) -> None:
+        """Decide which member rows count. Raises InvalidTopology."""
+        tables = self._idl.tables
+        rows, notes, handed = members(tables), read_notes(tables), moves(tables, self.handed)
+        local = nic_identities(row for some in rows.values() for row in some if row.host == self._host)
+        hosts = {entry.part.columns["name"]: self._decoded(entry).hosts for entry in entries}
+        if self._claims_were_read:
+            self.takeovers.begin_round()
+        claims = {
+            name: Claims(
+                rows[name],
+                notes.get(name, NO_NOTES),
+                hosts[name],
+                self.takeovers,
+                handed.get(name, ()),
+                local,
+            )
+            for name in rows.keys() & hosts.keys()
+        }
+        # Where no member changed, the topology stays the same object, and is not compiled again.
+        self._members = _reusing(self._members, {name: claims[name].members() for name in claims})
+        refused = {name: tuple(claims[name].refused) for name in claims}
+        self._refused_claims = _reusing(self._refused_claims, refused)
+        self._claims_outdated, self._claims_were_read = False, True
 
     def hand_over(self, handed: Handed) -> bool:
         """Let this host's own hand-overs take effect at once; returns whether they changed."""
@@ -156,7 +185,7 @@ class Replica:
         if self._idl.half:
             return self._entries
         if self._idl.unread:
-            self._intent = None
+            self._intent, self._claims_outdated = None, True
         rewritten, rows = self._idl.rewritten, self._idl.tables[TOPOLOGY.name].rows
         touched = self._idl.take_touched()
         for uuid in self._entries.keys() - rows.keys():
@@ -185,6 +214,18 @@ class Replica:
         if entry.stored is None:
             entry.stored = to_stored(entry.part)
         return entry.stored
+
+
+_Value = TypeVar("_Value")
+
+
+def _reusing(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
+    """Return `now`, with the objects of `before` for the values that have not changed."""
+    return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
+
+
+def _with_refused_claims(stored: Stored, refused: tuple[RefusedClaim, ...]) -> Stored:
+    return replace(stored, refused_claims=refused) if refused else stored
 
 
 def _current(relocated: Relocation, stored: Stored, handed: tuple[Move, ...], broken: Failed) -> Stored:

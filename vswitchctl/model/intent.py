@@ -14,7 +14,7 @@ from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Group, Topology, link_name, split_end
 
 if TYPE_CHECKING:  # it imports this module
-    from vswitchctl.model.members import Member
+    from vswitchctl.model.members import Member, RefusedClaim
     from vswitchctl.model.moves import Move
 
 
@@ -36,6 +36,7 @@ class Stored:
     members: NICs that joined by a network's name in libvirt; `topology` has their nodes already.
     refused: entity of such a node -> why its NIC has no network.
     document: the topology without members, None where there are none.
+    refused_claims: the claims of hosts on members that have no effect.
     """
 
     topology: Topology
@@ -53,6 +54,7 @@ class Stored:
     members: tuple[Member, ...] = ()
     refused: Mapping[str, str] = field(default_factory=dict)
     document: Topology | None = None
+    refused_claims: tuple[RefusedClaim, ...] = ()
 
     @property
     def declared(self) -> Topology:

@@ -42,7 +42,8 @@ class Member(NamedTuple):
 
     ip: its addresses, '10.1.0.7/24', apart by spaces. zone, meter: numbers that no declared interface has.
     since: the higher, the later it joined. Of two with one MAC address or name, the first has it; of several
-    hosts with the domain, as after its migration, the first one's report counts.
+    hosts with the domain, as after its migration, the first one's report counts. A host can forge this value,
+    so `intent/member_claims.py` corrects the order when the rows are read.
     """
 
     host: str
@@ -61,6 +62,34 @@ class Member(NamedTuple):
     @property
     def nic(self) -> JoiningNic:
         return JoiningNic(*self[1:8])
+
+
+class RefusedClaim(NamedTuple):
+    """A claim of `host` on a NIC that has no effect, and the reason.
+
+    `temporary` is true if such a claim also appears for a short time while a VM moves between hosts.
+    """
+
+    host: str
+    domain: str
+    name: str
+    mac: str
+    reason: str
+    temporary: bool = False
+
+    @property
+    def text(self) -> str:
+        """Return the refusal as a sentence. The MAC address is untrusted text, so it is quoted."""
+        nic = f"NIC {self.mac!r} of VM '{self.name}'"
+        return f"the claim of host '{self.host}' on {nic} is refused: {self.reason}"
+
+    @property
+    def remedy(self) -> str:
+        """Return what the operator should do."""
+        return (
+            f"unless the VM is moving, check its copy and the daemon on host '{self.host}'. "
+            "If that host has no such VM, its certificate may be stolen"
+        )
 
 
 class OwnNetwork(NamedTuple):

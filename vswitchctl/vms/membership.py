@@ -25,7 +25,7 @@ from vswitchctl.memo import Latest, same
 from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import JoiningNic, Member, OwnNetwork
+from vswitchctl.model.members import JoiningNic, Member, OwnNetwork, RefusedClaim
 from vswitchctl.model.moves import Arrival
 from vswitchctl.model.placement import placement
 from vswitchctl.model.state import Owner
@@ -65,6 +65,7 @@ class Membership(Watcher):
     _left: dict[tuple[str, str], float] = field(default_factory=dict)
     _asked: set[tuple[str, str]] = field(default_factory=set)
     _refused: dict[tuple[str, str], str] = field(default_factory=dict)
+    _told_claims: set[tuple[str, RefusedClaim]] = field(default_factory=set)
     _reported: tuple[object, ...] = ()
     _coming: tuple[Arrival, ...] = ()
     _networks: Worker = field(init=False)
@@ -158,7 +159,8 @@ class Membership(Watcher):
         named = joining_nics(self._wanted(), domains, [stored.declared for stored in intent.values()])
         here = {(nic.domain, nic.mac): nic for nic in named}
         found = {domain.uuid: domain for domain in domains.domains}
-        first = {(one.domain, one.mac): one.host for one in effective(reported.values())}
+        counting = {(row.domain, row.mac): row for row in effective(reported.values())}
+        first = {key: row.host for key, row in counting.items()}
         nics, lost = list[JoiningNic](), list[tuple[str, str]]()
         self._asked.clear()
         for key, nic in here.items():
@@ -167,23 +169,27 @@ class Membership(Watcher):
                 if elsewhere and not domain.runs:
                     continue
             elif elsewhere and domain.runs:
-                if self._settled(key) and not self.answers(first[key]):
+                if first[key] != self.host and self._settled(key) and not self.answers(first[key]):
                     lost.append(key)
+                    self._asked.remove(
+                        key
+                    )  # If the holder disputes the claim, the waiting time starts again.
             elif (
                 key in foreign_reports
-                and first[key] == self.host
                 and not domain.active
-                and (not elsewhere or self._settled(key))
+                and ((not elsewhere or self._settled(key)) if first[key] == self.host else elsewhere)
             ):
                 continue
             nics.append(nic)
         gone = [one for key, one in own.items() if key not in here]
         nics += [one.nic for one in gone if self._stays(one, domains, there)]
+        self._tell_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
         # Of a host that is forgotten, the reports go, and its guests keep their addresses.
-        self._known |= {key[1:]: one for key, one in reported.items() if key[1:] in here}
+        self._known |= {key: row for key, row in counting.items() if key in here}
         self._known = {key: one for key, one in self._known.items() if key in here}
-        self.store.report_members(nics, self._known.values(), lost)
+        running = {domain.uuid for domain in domains.domains if domain.active}
+        self.store.report_members(nics, self._known.values(), lost, running)
         self._tell(intent, {domain for domain, _ in own})
         self._reported, self._coming = (domains, intent), arrivals
         return SETTLED if self._left else None
@@ -219,6 +225,18 @@ class Membership(Watcher):
                 refused = owner.entity.startswith("nodes/")
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
                 self.journal.record(NewEvent(kind, message, *owner))
+
+    def _tell_refused_claims(self, intent: Intent) -> None:
+        """Log each refused claim once. A claim that may belong to a moving VM is logged only if it lasts."""
+        claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
+        self._told_claims &= claims
+        for topology, claim in sorted(claims - self._told_claims):
+            if not claim.temporary or self._settled((topology, claim.text)):
+                self._told_claims.add((topology, claim))
+                LOG.warning("topology '%s': %s", topology, claim.text, extra={"topology": topology})
+                self.journal.record(
+                    NewEvent(EventKind.MEMBER_REFUSED, claim.text, topology, f"hosts/{claim.host}")
+                )
 
     def _stays(self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]) -> bool:
         """Whether the report on a NIC that does not name its network here, or not any more, stays."""

@@ -1,0 +1,281 @@
+"""A host's certificate cannot claim a NIC that joined by its network's name on another host."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.daemon.stack import until
+from tests.support.database import cluster_hosts
+from tests.support.database.clients import SECONDS, Client
+from tests.support.database.cluster_hosts import Site
+from tests.support.database.member_hosts import DOMAIN, MAC, MemberHost
+from tests.support.switch.instances import run
+from vswitchctl.doctor.members import member_findings
+from vswitchctl.model.domains import ObservedDomains
+from vswitchctl.model.members import JoiningNic
+from vswitchctl.model.moves import Move
+from vswitchctl.topology.load import load_text
+
+TOPOLOGY = """
+name: site
+hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}, hv3: {address: 192.0.2.3}}
+tenants: {shop: {}, other: {}}
+networks:
+  web:
+    {tenant: shop, subnets: [10.1.0.0/24], libvirt: true, portgroups: {default: {acls: web}, open: {}}}
+  lab: {tenant: other, libvirt: true}
+nodes:
+  br1: {kind: bridge, host: hv1}
+  br2: {kind: bridge, host: hv2}
+  br3: {kind: bridge, host: hv3}
+  mesh: {kind: overlay}
+links: [{ends: [br1, mesh]}, {ends: [br2, mesh]}, {ends: [br3, mesh]}]
+acls: {web: [{direction: out, action: allow}]}
+"""
+
+OTHER_MAC, LOWEST = "52:54:00:00:00:99", -(1 << 63)
+OTHER_VM = {"domain": "uuid-0", "name": "thief", "mac": OTHER_MAC, "ip": "", "zone": 9, "meter": 9}
+
+FORGERIES: dict[str, dict[str, Any]] = {
+    "same domain": {},
+    "same domain in another port group": {"portgroup": "open", "ip": "10.1.0.250/24"},
+    "another NIC of the domain": {"mac": OTHER_MAC, "ip": "10.1.0.250/24"},
+    "same MAC": {**OTHER_VM, "mac": MAC},
+    "same MAC for another tenant": {**OTHER_VM, "mac": MAC, "network": "lab"},
+    "same MAC in upper case": {**OTHER_VM, "mac": "52:54:00:00:00:AB"},
+    "same address": {name: value for name, value in OTHER_VM.items() if name != "ip"},
+    "malformed address": {**OTHER_VM, "ip": "not an address"},
+    "domain named by its name": {**OTHER_VM, "domain": "vm1", "mac": MAC},
+}
+"""The columns in which a forged row differs from the row of the real NIC."""
+
+
+@dataclass
+class Cluster:
+    """Three hosts that reach the database with their certificates. The VM starts on hv3."""
+
+    site: Site
+    certificates: dict[str, Path]
+    hosts: dict[str, MemberHost]
+    connect: Callable[[str], Client]
+
+    def transact(self, host: str, *operations: dict[str, Any]) -> list[dict[str, Any]]:
+        """Send operations with the certificate of a host, as a thief would."""
+        files = {"private-key": "host.key", "certificate": "host.crt", "ca-cert": "ca.crt"}
+        identity = [f"--{option}={self.certificates[host] / name}" for option, name in files.items()]
+        request = json.dumps(["vswitchctl", *operations])
+        replies: list[dict[str, Any]] = json.loads(
+            run("ovsdb-client", *identity, "transact", self.site.members[0].gate, request)
+        )
+        return replies
+
+    def rows(self) -> list[dict[str, Any]]:
+        (reply,) = self.transact("hv1", {"op": "select", "table": "Member", "where": []})
+        return list(reply["rows"])
+
+    def forge(self, host: str, **columns: Any) -> None:
+        """Insert a copy of the real NIC's row for another host, with the lowest possible `since`."""
+        real = next(row for row in self.rows() if row["mac"] == MAC)
+        row = {name: value for name, value in real.items() if not name.startswith("_")}
+        row |= {"host": host, "since": LOWEST, **columns}
+        assert "uuid" in self.transact(host, {"op": "insert", "table": "Member", "row": row})[0]
+
+    def settle(self, *names: str) -> None:
+        """Let the hosts react to one another until the table no longer changes."""
+        for _ in range(10):
+            before = sorted(map(str, self.rows()))
+            for name in 2 * (names or tuple(self.hosts)):  # A waiting time ends in the second step.
+                self.catch_up(self.hosts[name].store)
+                self.hosts[name].report()
+            if sorted(map(str, self.rows())) == before:
+                return
+        pytest.fail("the hosts keep rewriting their rows")
+
+    def catch_up(self, store: Any) -> None:
+        """Wait until a replica has the current rows. A write returns only after earlier updates."""
+        for reason in ("first", "second"):
+            store.report("site", 1, "applying", reason)
+
+    def nic(self, store: Any) -> tuple[Any, ...]:
+        """Return the host, the interfaces, the bridge and the zone of the VM, as a replica has them."""
+        self.catch_up(store)
+        stored, end = store.read()["site"], f"vm1:{MAC}"
+        node = stored.topology.nodes["vm1"]
+        bridges = [link.ends[1] for link in stored.topology.links if link.ends[0] == end]
+        return node.host, node.domain, dict(node.interfaces), bridges, stored.zones.get(end)
+
+    def everywhere(self, *names: str) -> list[tuple[Any, ...]]:
+        return [self.nic(self.hosts[name].store) for name in names or self.hosts]
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[Site]:
+    with cluster_hosts.site(1) as made:
+        yield made
+
+
+@pytest.fixture
+def cluster(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    monkeypatch.setattr("vswitchctl.vms.membership.SETTLED", 0.0)
+    names = ("hv1", "hv2", "hv3")
+    certificates = {name: site.hosts.issue(tmp_path / name, name) for name in names}
+    with contextlib.ExitStack() as stack:
+
+        def connect(name: str) -> Client:
+            client = Client(site.gates, host=name, pki_dir=certificates[name], timeout=SECONDS, only_own=True)
+            stack.callback(client.close)
+            client.wait_for("site")
+            return client
+
+        remote = site.members[0].remote
+        operator = stack.enter_context(contextlib.closing(Client(remote, host="hv1", timeout=SECONDS)))
+        operator.write(load_text(TOPOLOGY).require(), {})
+        hosts = {name: MemberHost(name, connect(name)) for name in names}
+        hosts["hv3"].set_state("running")
+        made = Cluster(site, certificates, hosts, connect)
+        made.settle()
+        yield made
+        wipe = [{"op": "delete", "table": table, "where": []} for table in ("Member", "Move")]
+        run("ovsdb-client", "transact", remote, json.dumps(["vswitchctl", *wipe]))
+
+
+def shorten_takeovers(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    monkeypatch.setattr("vswitchctl.intent.member_claims.TAKEOVER_TIMEOUT", seconds)
+
+
+@pytest.mark.parametrize(
+    "forgery",
+    [pytest.param(name, marks=[pytest.mark.default] if name == "same domain" else []) for name in FORGERIES],
+)
+def test_a_forged_row_changes_nothing_and_is_reported(cluster: Cluster, forgery: str) -> None:
+    before = cluster.everywhere()
+    assert before[0][0] == "hv3"
+    cluster.forge("hv1", **FORGERIES[forgery])
+    assert cluster.everywhere() == before, "before the VM's host has reacted"
+    cluster.settle("hv2", "hv3")
+    assert cluster.everywhere() == before
+    assert cluster.nic(cluster.connect("hv2")) == before[0], "for a daemon that starts later"
+    findings = member_findings(cluster.hosts["hv3"].store.read(), "hv3", ObservedDomains())
+    assert any("host 'hv1'" in finding.found or "nodes/thief" in finding.found for finding in findings)
+
+
+@pytest.mark.parametrize("column", ["name", "zone"])
+def test_a_nic_keeps_its_name_and_its_zone(cluster: Cluster, column: str) -> None:
+    before = cluster.everywhere()
+    cluster.forge("hv1", **{name: value for name, value in OTHER_VM.items() if name != column})
+    assert cluster.everywhere() == before
+
+
+def test_a_certificate_cannot_delete_or_replace_the_rows_of_another_host(cluster: Cluster) -> None:
+    for row in cluster.rows():
+        deletion = {"op": "delete", "table": "Member", "where": [["_uuid", "==", row["_uuid"]]]}
+        insertion = {"op": "insert", "table": "Member", "uuid": row["_uuid"][1], "row": {"host": "hv1"}}
+        assert cluster.transact("hv1", deletion)[0]["error"] == "permission error"
+        assert cluster.transact("hv1", insertion)[0]["error"] == "duplicate uuid"
+
+
+def test_a_daemon_cannot_take_a_vm_from_a_host_that_is_alive(cluster: Cluster) -> None:
+    """hv1 runs a copy of the VM and gets no reply from hv3, so hv1 claims that hv3 has failed."""
+    before = cluster.everywhere()
+    cluster.hosts["hv1"].store.report_members([JoiningNic("site", "web", "", DOMAIN, "vm1", MAC)])
+    cluster.hosts["hv1"].set_state("running")
+    cluster.hosts["hv1"].dead.add("hv3")
+    for _ in range(2):
+        cluster.hosts["hv1"].report()
+    cluster.settle("hv3")
+    assert cluster.everywhere() == before
+    assert cluster.nic(cluster.connect("hv2")) == before[0], "a new replica does not wait for a dispute"
+    messages = [event.message for event in cluster.hosts["hv3"].journal.latest(10)]
+    assert any("the claim of host 'hv1'" in message for message in messages)
+
+
+def test_a_vm_is_recovered_after_the_loss_of_its_host(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shorten_takeovers(monkeypatch, 1.0)
+    interfaces = cluster.everywhere()[0][2]
+    cluster.hosts["hv2"].set_state("running")
+    cluster.hosts["hv2"].dead.add("hv3")
+    cluster.settle("hv2")
+    until(lambda: [nic[0] for nic in cluster.everywhere()] == ["hv2"] * 3, "the takeover takes effect")
+    recovered = cluster.everywhere()
+    assert recovered[0][2:4] == (interfaces, ["br2"])
+    assert cluster.nic(cluster.connect("hv1")) == recovered[0], "a daemon that starts later agrees at once"
+
+    cluster.hosts["hv3"].set_state("shut off")  # The host has booted again.
+    cluster.settle()
+    assert cluster.everywhere() == recovered
+    cluster.forge("hv1")
+    cluster.settle("hv2", "hv3")
+    assert cluster.nic(cluster.connect("hv1")) == recovered[0]
+
+
+def test_a_waiting_forgery_gains_nothing_from_migrations(cluster: Cluster) -> None:
+    cluster.forge("hv1")
+    cluster.settle("hv3")
+    interfaces = cluster.everywhere()[0][2]
+    for source, destination in (("hv3", "hv2"), ("hv2", "hv3"), ("hv3", "hv2")):
+        move = Move(source, "site", "vm1", 1, destination, f"br{source[-1]}")
+        cluster.hosts[destination].set_state("running")
+        cluster.settle(destination, source)
+        cluster.hosts[source].store.report_guests([move], [])
+        cluster.hosts[source].set_state(None)
+        for host in (source, source, destination, source):
+            cluster.settle(host)
+            assert {(nic[0], nic[2] == interfaces) for nic in cluster.everywhere()} == {(destination, True)}
+        cluster.hosts[source].store.report_guests([], [])
+        assert cluster.nic(cluster.connect("hv1"))[0] == destination
+
+
+def test_a_cold_move_keeps_the_address_and_the_last_host_leaves_no_rows(cluster: Cluster) -> None:
+    interfaces = cluster.everywhere()[0][2]
+    cluster.hosts["hv3"].set_state("shut off")
+    cluster.hosts["hv2"].set_state("running")
+    cluster.settle()
+    assert {(nic[0], nic[2] == interfaces) for nic in cluster.everywhere()} == {("hv2", True)}
+    assert not cluster.hosts["hv1"].store.read()["site"].refused_claims
+    for host in ("hv3", "hv2"):
+        cluster.hosts[host].set_state(None)
+    cluster.settle()
+    assert cluster.rows() == []
+
+
+def test_the_rows_of_an_older_version_are_locked_without_a_change(cluster: Cluster) -> None:
+    before = cluster.everywhere()
+    cluster.transact("hv3", {"op": "delete", "table": "Member", "where": [["network", "==", ""]]})
+    assert cluster.everywhere() == before
+    cluster.settle()
+    cluster.forge("hv1", **FORGERIES["same MAC"])
+    assert cluster.everywhere() == before
+
+
+def test_a_row_in_the_place_of_a_lock_keeps_no_nic_out(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The row names an unknown topology, so no daemon's replica contains it."""
+    rows = cluster.rows()
+    lock = next(row for row in rows if row["domain"] == f"site mac {MAC}")
+    cluster.hosts["hv3"].set_state(None)
+    cluster.settle()
+    row = {"host": "hv1", "topology": "unknown"}
+    cluster.transact("hv1", {"op": "insert", "table": "Member", "uuid": lock["_uuid"][1], "row": row})
+    cluster.hosts["hv3"].set_state("running")
+    cluster.settle("hv3")
+    assert cluster.everywhere("hv2")[0][0] == "hv3"
+    assert len(cluster.rows()) == len(rows)
+    assert f"cannot lock 'mac {MAC}'" in caplog.text
+
+
+def test_the_highest_value_of_since_keeps_no_nic_out(cluster: Cluster) -> None:
+    cluster.forge("hv1", **OTHER_VM, since=(1 << 63) - 1)
+    store = cluster.hosts["hv2"].store
+    cluster.catch_up(store)
+    store.report_members([JoiningNic("site", "web", "", "uuid-2", "vm2", "52:54:00:00:00:02")])
+    assert "vm2" in store.read()["site"].topology.nodes

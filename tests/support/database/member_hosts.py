@@ -1,0 +1,34 @@
+"""A host that reports one VM to a real intent database. The test sets the state of the VM."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, cast
+
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.telemetry.journal import Journal
+from vswitchctl.vms.membership import Membership
+
+DOMAIN, MAC = "uuid-1", "52:54:00:00:00:ab"
+
+
+class MemberHost(Membership):
+    """The daemon's `Membership` without its threads. `dead` holds the hosts that do not reply to this host."""
+
+    def __init__(self, host: str, store: IntentDatabase) -> None:
+        self.dead: set[str] = set()
+        self.observed = ObservedDomains()
+        domains = SimpleNamespace(read=lambda: self.observed, has_left=lambda uuid: False)
+        loop = cast(Any, SimpleNamespace(domains=domains))
+        super().__init__(host, store, loop, Journal(), lambda other: other not in self.dead)
+
+    def set_state(self, state: str | None) -> None:
+        """Set the state of the domain in libvirt. None means that the domain is not defined."""
+        nic = DomainInterface(MAC, "network", source="web")
+        domain = Domain("qemu:///system", "vm1", DOMAIN, state or "", state == "running", (nic,))
+        self.observed = ObservedDomains((domain,) if state else (), ())
+
+    def report(self) -> None:
+        """Run one step, as the daemon does after each change."""
+        self._report()

@@ -1,0 +1,223 @@
+"""Decide whose rows count if several hosts claim the same VM, MAC address, IP address, name or zone.
+
+The holder of a VM is the host that has its lock, or the host to which the VM was handed over
+(`member_notes.py`). If the holder fails, another host claims the VM with a lower value of `Member.since`. The
+claim takes effect after TAKEOVER_TIMEOUT, unless the holder disputes it. Without a lock, as in the rows of
+older versions, the lowest value of `since` counts.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+from pydantic import ValidationError
+
+from vswitchctl.intent.member_notes import ADDRESS, MAC, NAME, VM, ZONE, Notes, dispute_note, lock_subjects
+from vswitchctl.model.members import Member, RefusedClaim, node_name
+from vswitchctl.model.moves import Move
+from vswitchctl.model.topology import Interface, Vm
+from vswitchctl.time_scale import scaled
+
+TAKEOVER_TIMEOUT = scaled(10.0)
+"""The seconds that the holder of a VM has to dispute another host's claim."""
+
+_PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
+_NOT_IN_TOPOLOGY, _NOT_THE_HOLDER = 1 << 10, 1 << 11
+"""A row gets these penalties for using what another VM has locked, or for coming from the wrong host. Rows
+with a lower sum are admitted first, and `topology/members.py` refuses the later of two conflicting NICs."""
+
+_ABOVE_ANY_SINCE = 1 << 64
+
+
+class Takeover(NamedTuple):
+    """The claim of `host` that the holder of a VM has failed."""
+
+    topology: str
+    domain: str
+    host: str
+    since: int
+
+
+class TakeoverClock:
+    """Remembers when this replica first saw each takeover. The connection's lock must be held.
+
+    `wake_after` is called with the seconds after which a new takeover is due.
+    """
+
+    def __init__(self) -> None:
+        self.wake_after: Callable[[float], None] = lambda seconds: None
+        self._due: dict[Takeover, float] = {}
+        self._previous: dict[Takeover, float] | None = None
+
+    def begin_round(self) -> None:
+        """Forget the takeovers that the last round did not ask about."""
+        self._previous, self._due = self._due, {}
+
+    def due_at(self, takeover: Takeover) -> float:
+        """Return the monotonic time at which a takeover takes effect unless it is disputed.
+
+        Takeovers that exist before the first round are due at once, so a restart interrupts no recovered VM.
+        """
+        if takeover not in self._due:
+            if self._previous is None or takeover in self._previous:
+                self._due[takeover] = (self._previous or {}).get(takeover, 0.0)
+            else:
+                self._due[takeover] = time.monotonic() + TAKEOVER_TIMEOUT
+                self.wake_after(TAKEOVER_TIMEOUT)
+        return self._due[takeover]
+
+
+class Claims:
+    """The decision on the member rows of one topology.
+
+    `hosts` are the hosts of the topology, and are empty if any host may take part. `local_nics` holds the
+    rows of the local host in all topologies, as `nic_identities` returns them.
+    """
+
+    def __init__(
+        self,
+        rows: Sequence[Member],
+        notes: Notes,
+        hosts: Collection[str],
+        clock: TakeoverClock,
+        moves: Collection[Move] = (),
+        local_nics: Mapping[tuple[str, str], Member] | None = None,
+    ) -> None:
+        self._notes, self._hosts, self._clock, self._moves = notes, hosts, clock, moves
+        self._penalties = dict[Member, int]()
+        self._ignored = set[Member]()
+        self.refused: list[RefusedClaim] = []
+        self.holders: dict[str, str] = {}
+        self.by_domain = defaultdict[str, list[Member]](list)
+        for row in rows:
+            if reason := _invalid(row) or _impersonation(row, local_nics or {}):
+                self._refuse(row, reason)
+            else:
+                self.by_domain[row.domain].append(row)
+        for domain, of_domain in self.by_domain.items():
+            self.holders[domain] = self._holder(of_domain)
+            self._rank_hosts(of_domain, self.holders[domain])
+        self._rank_conflicts()
+        self.rows = sorted(self._penalties, key=lambda row: (self._penalties[row], row.since, row))
+        """The valid rows, with the rows that take precedence first."""
+
+    def members(self) -> tuple[Member, ...]:
+        """Return the rows for `with_members`. A row that has to give way has a higher value of `since`."""
+        return tuple(
+            row._replace(since=row.since + penalty * _ABOVE_ANY_SINCE) if penalty else row
+            for row, penalty in sorted(self._penalties.items())
+            if row not in self._ignored
+        )
+
+    def _holder(self, rows: Sequence[Member]) -> str:
+        since = earliest_since([row for row in rows if self._takes_part(row.host)] or rows)
+        topology, domain = rows[0].topology, rows[0].domain
+        chain = self._notes.chain(domain)
+        if not chain or chain[-1] not in since:
+            if chain:
+                self._report_unused_lock(chain[0], f"{VM} {domain}", rows[0])
+            return min(since, key=lambda host: (since[host], host))
+        holder = chain[-1]
+        due = {
+            host: self._clock.due_at(Takeover(topology, domain, host, since[host]))
+            for host in since
+            if since[host] < since[holder]
+        }
+        for host in sorted(due, key=lambda host: (-since[host], due[host], host)):
+            disputed = dispute_note(holder, topology, domain, host, since[host]) in self._notes.all
+            if since[host] < since[holder] and not disputed and due[host] <= time.monotonic():
+                holder = host
+        return holder
+
+    def _takes_part(self, host: str) -> bool:
+        return not self._hosts or host in self._hosts
+
+    def _rank_hosts(self, rows: Sequence[Member], holder: str) -> None:
+        """Put the holder's rows of a VM first. Only a host to which the VM has migrated may add a NIC."""
+        held = {row.mac: row for row in rows if row.host == holder}
+        for row in rows:
+            self._penalties[row] = 0 if self._takes_part(row.host) else _NOT_IN_TOPOLOGY
+            if row.host == holder:
+                continue
+            self._penalties[row] += _NOT_THE_HOLDER
+            if row.host in self._destinations(next(iter(held.values()))):
+                continue
+            original = held.get(row.mac)
+            if original is None:
+                self._ignored.add(row)
+            is_copy = original is not None and (row.nic, row.ip) == (original.nic, original.ip)
+            may_migrate = is_copy and original is not None and row.since > original.since
+            self._refuse(row, f"host '{holder}' holds the VM and has not handed it over", may_migrate)
+
+    def _destinations(self, row: Member) -> set[str]:
+        """Return the hosts to which the VM of a row has migrated from the row's host."""
+        targets = {move.host: move.to for move in self._moves if move.node == row.name}
+        hosts, host = set[str](), row.host
+        while host in targets:
+            host = targets.pop(host)
+            hosts.add(host)
+        return hosts
+
+    def _rank_conflicts(self) -> None:
+        """Give a penalty to each row that uses something which another VM has locked and still uses."""
+        users = defaultdict[str, list[Member]](list)
+        for row in self._penalties if self._notes.locks else ():
+            if row.host == self.holders[row.domain]:
+                for subject in lock_subjects(row):
+                    users[subject].append(row)
+        for subject, rows in users.items():
+            lock, kind = self._notes.locks.get(subject), subject.partition(" ")[0]
+            if lock is None or kind == VM:
+                continue
+            others = [row for row in rows if row.domain != lock.domain]
+            if len(others) < len(rows):
+                for row in others:
+                    self._penalties[row] += _PENALTIES[kind]
+            elif kind in (MAC, ADDRESS) and lock.host != rows[0].host:
+                self._report_unused_lock(lock.host, subject, rows[0])
+
+    def _report_unused_lock(self, host: str, subject: str, row: Member) -> None:
+        reason = f"it keeps an unused lock on '{subject}', so host '{row.host}' cannot protect the NIC"
+        self._refuse(row._replace(host=host), reason, temporary=True)
+
+    def _refuse(self, row: Member, reason: str, temporary: bool = False) -> None:
+        self.refused.append(
+            RefusedClaim(row.host, row.domain, node_name(row.name), row.mac, reason, temporary)
+        )
+
+
+def earliest_since(rows: Iterable[Member]) -> dict[str, int]:
+    """Return the lowest value of `since` for each host that has one of the rows."""
+    return {row.host: row.since for row in sorted(rows, key=lambda row: -row.since)}
+
+
+def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
+    """Return the rows by (domain, MAC address). A topology names a domain by its UUID or by its name."""
+    return {(domain.lower(), row.mac): row for row in rows for domain in (row.domain, row.name)}
+
+
+def _impersonation(row: Member, local_nics: Mapping[tuple[str, str], Member]) -> str:
+    """Return why a row is refused if it names a local NIC in another topology or by another spelling."""
+    local = local_nics.get((row.domain.lower(), row.mac), row)
+    if local.host == row.host or (local.topology, local.domain) == (row.topology, row.domain):
+        return ""
+    return f"host '{local.host}' has that NIC in topology '{local.topology}' as domain {local.domain}"
+
+
+@lru_cache(maxsize=65536)
+def _invalid(row: Member) -> str:
+    """Return why no daemon can have written a row, or '' if the row is valid."""
+    addresses = tuple(row.ip.split())
+    try:
+        interface = Interface(network=row.network, ip=addresses)
+        node = Vm(kind="vm", tenant="any", domain=row.domain, interfaces={row.mac: interface})
+    except ValidationError as error:
+        return f"its row is invalid: {error.errors()[0]['msg']}"
+    as_parsed = node.domain, node.nics, interface.ip, node_name(row.name)
+    if as_parsed != (row.domain, (row.mac,), addresses, row.name) or interface.chosen is not None:
+        return "its row is invalid: the name, the MAC address or an IP address is not in its standard form"
+    return ""

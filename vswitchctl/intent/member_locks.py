@@ -1,0 +1,78 @@
+"""Compute the locks, handovers and disputes that a host should have in table Member (`member_notes.py`)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from vswitchctl.intent.member_claims import Claims, earliest_since
+from vswitchctl.intent.member_notes import LOCK, Note, Notes, dispute_note, handover_note, lock_subjects
+
+
+@dataclass(frozen=True, slots=True)
+class OwnNotes:
+    """The inputs for the notes of one host in one topology.
+
+    `claims` is the decision on the rows as they will be after this host's transaction. `places` maps each
+    domain to the host where the topology has it now. `running` holds the domains that are active here.
+    """
+
+    host: str
+    topology: str
+    notes: Notes
+    claims: Claims
+    places: Mapping[str, str]
+    running: Collection[str]
+
+    def desired(self) -> set[Note]:
+        """Return the notes that the host should have."""
+        handovers = {note.domain: note for note in self._handovers()}
+        return {*handovers.values(), *self._locks(handovers), *self._disputes()}
+
+    def _handovers(self) -> Iterator[Note]:
+        """Hand over each VM that this host has held and no longer reports.
+
+        The host keeps its locks, because any other host could take a lock in the moment after its release.
+        """
+        for domain, rows in self.claims.by_domain.items():
+            chain, hosts = self.notes.chain(domain), {row.host for row in rows}
+            if self.host not in chain:
+                continue
+            if self.host == chain[-1] and self.host not in hosts:
+                place = self.places.get(domain, "")
+                successor = place if place in hosts else self.claims.holders[domain]
+                yield handover_note(self.host, self.topology, domain, successor)
+            elif self.host != chain[-1] and chain[-1] in hosts:
+                yield handover_note(
+                    self.host, self.topology, domain, self.notes.successors[self.host, domain]
+                )
+
+    def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
+        """Keep each lock while its VM uses the subject, and lock what this host's NICs are first to use."""
+        kept, new, seen = dict[str, Note](), dict[str, Note](), set[str]()
+        for row in self.claims.rows:
+            holds = row.host == self.host == self.claims.holders[row.domain]
+            for subject in lock_subjects(row):
+                lock = Note(self.host, self.topology, LOCK, subject, row.domain)
+                existing = self.notes.locks.get(subject)
+                if existing == lock and (row.host == self.host or row.domain in handovers):
+                    kept[subject] = lock
+                elif holds and subject not in seen and (existing is None or existing.host == self.host):
+                    new[subject] = lock
+                seen.add(subject)
+        return (new | kept).values()
+
+    def _disputes(self) -> Iterator[Note]:
+        """Dispute each takeover of a VM that this host still holds, or that is still active on this host."""
+        for domain, rows in self.claims.by_domain.items():
+            since, chain = earliest_since(rows), self.notes.chain(domain)
+            if (
+                self.host not in since
+                or not chain
+                or since[self.host] > since.get(chain[-1], since[self.host])
+            ):
+                continue
+            if domain in self.running or self.claims.holders[domain] == self.host:
+                for host, value in since.items():
+                    if value < since[self.host]:
+                        yield dispute_note(self.host, self.topology, domain, host, value)
