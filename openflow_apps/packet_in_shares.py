@@ -35,13 +35,14 @@ def share_flows(switch: Switch) -> Iterator[Flow]:
     """Return the flows of table punt. A bridge without ACLs and routers sends no packet-ins, and has none."""
     if not _sends_packet_ins(switch):
         return
-    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=cookie(switch.owner))
+    mark = cookie(switch.owner)
+    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
     # Packets from the outer network of a NAT router count for the tenant that receives them.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
     meter_ids = _meter_ids(switch.networks)
     for network in switch.networks:
-        actions, mark = [send_in_share(network.tenant, meter_ids[network.tenant])], cookie(network.owner)
+        actions = [send_in_share(network.tenant, meter_ids[network.tenant])]
         yield flow(PUNT, BY_NETWORK, {NETWORK: network.tag}, actions, cookie=mark)
         if network.tag in routed:
             yield flow(PUNT, BY_SENDER, {ROUTED_FROM: network.tag}, actions, cookie=mark)

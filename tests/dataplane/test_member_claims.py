@@ -217,10 +217,13 @@ def test_a_vm_is_recovered_after_the_loss_of_its_host(
     assert cluster.nic(cluster.connect("hv1")) == recovered[0]
 
 
-def test_a_waiting_forgery_gains_nothing_from_migrations(cluster: Cluster) -> None:
+def test_a_waiting_forgery_gains_nothing_from_migrations(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cluster.forge("hv1")
     cluster.settle("hv3")
     interfaces = cluster.everywhere()[0][2]
+    shorten_takeovers(monkeypatch, 0.0)
     for source, destination in (("hv3", "hv2"), ("hv2", "hv3"), ("hv3", "hv2")):
         move = Move(source, "site", "vm1", 1, destination, f"br{source[-1]}")
         cluster.hosts[destination].set_state("running")

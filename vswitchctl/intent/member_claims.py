@@ -34,10 +34,11 @@ _ABOVE_ANY_SINCE = 1 << 64
 
 
 class Takeover(NamedTuple):
-    """The claim of `host` that the holder of a VM has failed."""
+    """The claim of `host` that `holder` has failed. Each new holder gets the full time to dispute it."""
 
     topology: str
     domain: str
+    holder: str
     host: str
     since: int
 
@@ -123,7 +124,7 @@ class Claims:
             return min(since, key=lambda host: (since[host], host))
         holder = chain[-1]
         due = {
-            host: self._clock.due_at(Takeover(topology, domain, host, since[host]))
+            host: self._clock.due_at(Takeover(topology, domain, holder, host, since[host]))
             for host in since
             if since[host] < since[holder]
         }

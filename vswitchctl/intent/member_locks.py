@@ -63,16 +63,14 @@ class OwnNotes:
         return (new | kept).values()
 
     def _disputes(self) -> Iterator[Note]:
-        """Dispute each takeover of a VM that this host still holds, or that is still active on this host."""
+        """Dispute each takeover of a VM that this host still holds, or that is active on this host.
+
+        The destination of a migration thus has its disputes in place before it becomes the holder.
+        """
         for domain, rows in self.claims.by_domain.items():
             since, chain = earliest_since(rows), self.notes.chain(domain)
-            if (
-                self.host not in since
-                or not chain
-                or since[self.host] > since.get(chain[-1], since[self.host])
-            ):
-                continue
-            if domain in self.running or self.claims.holders[domain] == self.host:
+            is_here = domain in self.running or self.claims.holders[domain] == self.host
+            if chain and is_here and self.host in since:
                 for host, value in since.items():
-                    if value < since[self.host]:
+                    if value < since[self.host] and host != chain[-1]:
                         yield dispute_note(self.host, self.topology, domain, host, value)

@@ -91,14 +91,14 @@ PUNT_REASON = Bits(REG[6], 0, 16, "punt_reason")
 ROUTED_FROM = Bits(REG[6], 16, 16, "routed_from")
 """The network in which the packet was sent to a gateway. It is 0 if this bridge has not routed the packet."""
 
-PUNT_RULE = Bits(METADATA, 0, 64, "punt_rule")
-"""The cookie of the ACL rule that logs the packet. `SCRATCH` uses the same field in other tables."""
+PUNT_RULE = Bits(METADATA, 0, 64, SCRATCH.name)
+"""The whole field of `SCRATCH`. It holds the cookie of an ACL rule while the rule punts a logged packet."""
 
 REGISTERS: dict[str, Bits] = {
     bits.name: bits
     for bits in (
         *(NETWORK, OUT_PORT, LEARN, NO_FLOOD, FLOOD_PART, MESH, ZONE, DENIED, ACL_SET),
         *(ROUTER, *GATEWAY_WORDS, *NEXT_HOP_WORDS, NEXT_HOP_MAC, SCRATCH, REJECTED, FLOODED),
-        *(TOO_LARGE, REMEMBERED, ASKING, NEXT_MTU, PUNT_REASON, ROUTED_FROM, PUNT_RULE),
+        *(TOO_LARGE, REMEMBERED, ASKING, NEXT_MTU, PUNT_REASON, ROUTED_FROM),
     )
 }

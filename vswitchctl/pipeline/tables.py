@@ -136,9 +136,7 @@ _RULE_MATCHES = frozenset(
     {"acl_set", "ct_state", "ct_mark", "conj_id", "dl_type", "nw_proto", "icmp_type", "icmpv6_type"}
     | {"tcp_dst", "udp_dst", "sctp_dst", "ip_frag", "ct_nw_proto", "ct_tp_src", "ct_tp_dst", "zone"}
 )
-_RULE_SETS = (
-    frozenset({"denied", "rejected", "conjunction", "ct", "ct_mark", "ct_clear", "punt_rule"}) | _PUNTS
-)
+_RULE_SETS = frozenset({"denied", "rejected", "conjunction", "ct", "ct_mark", "ct_clear", "scratch"}) | _PUNTS
 _CT_MATCHES = _UDP | {"nw_dst", "icmp_type", "icmpv6_type", "mesh"}
 _COMMIT_MATCHES = frozenset(
     {"zone", "denied", "rejected", "flooded", "asking", "ct_state", "ct_mark", "dl_type", "dl_dst"}

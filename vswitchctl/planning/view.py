@@ -80,8 +80,8 @@ def machine_view(
     wanted = {bridge for bridge in desired.flows if desired.ovs.bridges[bridge].owner.topology == name}
     for bridge in sorted(mine | wanted):
         meters = loop.meters(bridge) if bridge in mine else None
-        wanted = desired.meters.get(bridge, {})
-        change = diff(supported_meters(wanted, meters.most), meters.owned) if meters else diff(wanted, {})
+        declared = desired.meters.get(bridge, {})
+        change = diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
         views.extend(meter_changes(bridge, change, desired.meter_owners, stored))
         foreign += [f"meter {bridge}:{one}" for one in (meters.foreign if meters is not None else ())]
         delta = _flow_delta(loop, bridge, desired.flows.get(bridge), bridge in ovs.owned.bridges)

@@ -14,7 +14,7 @@ DOMAIN, MAC = "uuid-1", "52:54:00:00:00:ab"
 
 
 class MemberHost(Membership):
-    """The daemon's `Membership` without its threads. `dead` holds the hosts that do not reply to this host."""
+    """The daemon's `Membership` without its threads. `dead` holds the hosts that do not reply."""
 
     def __init__(self, host: str, store: IntentDatabase) -> None:
         self.dead: set[str] = set()

@@ -30,6 +30,7 @@ from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.state import DesiredState, Facts
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Vm, split_end
 from vswitchctl.pipeline.app import load_apps
+from vswitchctl.pipeline.tables import PUNT
 from vswitchctl.topology.failures import Failed
 from vswitchctl.topology.graph import pair
 
@@ -145,6 +146,8 @@ class Switch:
     def __init__(self, flows: FlowTable) -> None:
         self.tables: dict[int, list[_Rule]] = defaultdict(list)
         for key, value in flows.items():
+            if key[0] == PUNT.id:  # No daemon receives copies here, and os-ken cannot parse their meter.
+                continue
             rule = _decode(key, value)
             self.tables[rule.table].append(rule)
         for rules in self.tables.values():
