@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -12,9 +14,12 @@ from tests.support.simulation.forwarding import endpoints_of, members
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.rate_limits import limits_what_comes_in
 from vswitchctl.intent.allocation import allocate_meters
+from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import OURS, SLOTS
 from vswitchctl.model.state import DesiredState
 from vswitchctl.model.topology import Topology
+from vswitchctl.pipeline.decode import describe
+from vswitchctl.pipeline.tables import PUNT
 
 SLOW = settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
@@ -35,6 +40,8 @@ def test_flows_and_meters_of_a_bridge_belong_together(topology: Topology) -> Non
     desired, _ = compiled(topology, {})
     for bridge, flows in desired.flows.items():
         used = {meter_of_flow(value) for value in flows.values()} - {None}
+        punts = (describe(Flow(key, value)).actions_text for key, value in flows.items() if key[0] == PUNT.id)
+        used |= {int(meter) for actions in punts for meter in re.findall(r"meter_id=(\d+)", actions)}
         assert used == set(desired.meters.get(bridge, ())), "that of a bond has none"
         assert used <= set(OURS)
         assert {(bridge, one) for one in used} <= desired.meter_owners.keys()

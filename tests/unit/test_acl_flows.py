@@ -160,7 +160,7 @@ def test_of_a_connection_that_is_allowed_what_opens_it_alone_is_logged(
     assert [match in said.match_text for said, match in zip(sending, logged, strict=True)] == [True]
     assert {said.cookie for said in sending} == {cookie(Owner("lan", "acls/a"), 1)}
     assert {key: told[key] for key in plain.keys() & told.keys() if plain[key] != told[key]}.keys() <= {
-        key for key, value in told.items() if b"\x00\x03\x00\x06\x76\x10" in value
+        key for key, value in told.items() if describe(Flow(key, value)) in sending
     }, "no other flow differs"
 
 
