@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import Stack, ping, reused, run, until
+from tests.support.daemon.stack import Stack, pings, reused, run, until
 from tests.support.scenarios.acl import inside
 
 stack = reused
@@ -85,7 +85,7 @@ def tenants(stack: Stack, tmp_path: Path) -> Stack:
     file = tmp_path / "shares.yaml"
     file.write_text(TOPOLOGY)
     stack.apply(file)
-    until(lambda: ping("red1", "10.1.0.2") and ping("blue1", "10.2.0.2"), "both servers answer")
+    until(lambda: pings("red1", "10.1.0.2") and pings("blue1", "10.2.0.2"), "both servers answer")
     return stack
 
 

@@ -171,9 +171,8 @@ class Membership(Watcher):
             elif elsewhere and domain.runs:
                 if first[key] != self.host and self._settled(key) and not self.answers(first[key]):
                     lost.append(key)
-                    self._asked.remove(
-                        key
-                    )  # If the holder disputes the claim, the waiting time starts again.
+                    # If the holder disputes the claim, the waiting time starts again.
+                    self._asked.remove(key)
             elif (
                 key in foreign_reports
                 and not domain.active
