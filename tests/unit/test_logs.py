@@ -67,6 +67,9 @@ OF_NOTHING = {
     "%s cannot be read, so what topologies left on remote switches stays: %s",
     "%s cannot be written: %s",
     "the host uses %s itself until the intent database answers",
+    "added the filter that protects the host's IP stack to %s%s",
+    "%s: %s (no progress for %.0f s)\n%s",
+    "%s: the reconcile loop no longer hangs",
 }
 """What is logged where entities and bridges are dealt with, and is about none of them."""
 

@@ -62,7 +62,7 @@ WITHOUT = {
     *("GET /topologies/{topology}/history/{generation}", "GET /topologies/{topology}/networks/{name}"),
     *("GET /topologies/{topology}/qos/{name}", "GET /topologies/{topology}/routers/{name}"),
     *("GET /map", "POST /topologies:read", "GET /topologies/{topology}:text"),
-    *("GET /topologies:history", "GET /events:latest"),
+    *("GET /topologies:history", "GET /events:latest", "GET /protections"),
     *(
         "POST /topologies/{topology}/nodes/{name}:plan",
         "POST /topologies/{topology}/nodes/{name}:plan-delete",

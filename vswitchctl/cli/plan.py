@@ -13,6 +13,7 @@ from vswitchctl.cli.common.context import FileArgument, JsonOption
 from vswitchctl.cli.common.document import plan_file
 from vswitchctl.cli.common.output import console, is_plain, print_json, print_lines, print_text
 from vswitchctl.cli.impact_text import impact_lines
+from vswitchctl.control_characters import escape_line
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -83,7 +84,8 @@ def print_plan(terminal: Console, view: PlanView) -> None:
         terminal.print(Text(kind, style="bold"))
         terminal.print(table)
     for line in _lines(view):
-        terminal.print(Text.assemble(*line))
+        # Rich would delete some control characters before the console could escape them.
+        terminal.print(Text.assemble(*((escape_line(text), style) for text, style in line)))
 
 
 def _lines(view: PlanView) -> Iterator[list[tuple[str, str]]]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from vswitchctl.model.device_names import device_name
 from vswitchctl.model.kernel_limits import IFNAME_MAX
-from vswitchctl.model.topology import device_name
 
 
 def host_port(device: str) -> str:

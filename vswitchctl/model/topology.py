@@ -6,11 +6,8 @@ unknown ends, ...) is checked in `topology/validate.py`, which reports every fin
 
 from __future__ import annotations
 
-import hashlib
-import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
 from typing import Annotated, Any, Literal, Self, TypeGuard
 
 from pydantic import (
@@ -32,6 +29,7 @@ from pydantic import (
 from vswitchctl.model import derived_macs
 from vswitchctl.model.address_ranges import address_range, one_range
 from vswitchctl.model.derived_macs import derived_mac
+from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.dhcp import ClientDhcp, DhcpSwitch
 from vswitchctl.model.endpoints import parse_server_address
 from vswitchctl.model.kernel_limits import IFNAME_MAX
@@ -750,14 +748,6 @@ def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:
         for end, other in link.ways:
             if split_end(end)[0] == node:
                 yield end, other, link
-
-
-@lru_cache(maxsize=1 << 16)
-def device_name(topology: str, text: str, peer: str) -> str:
-    """A stable device name of at most 15 characters: a readable start and a hash of the whole."""
-    digest = hashlib.blake2b(f"{topology}/{text}/{peer}".encode(), digest_size=4).hexdigest()[:6]
-    readable = re.sub(r"[^A-Za-z0-9]", "", text)[: IFNAME_MAX - 7] or "v"
-    return f"{readable}-{digest}"
 
 
 def entities(topology: Topology) -> tuple[str, ...]:

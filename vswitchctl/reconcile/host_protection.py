@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from vswitchctl.compiler.libvirt_networks import own_networks
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
+from vswitchctl.logs import about
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices
@@ -93,7 +94,7 @@ class HostProtection:
             more = f" and {len(added) - len(names)} more devices" if len(added) > len(names) else ""
             LOG.info("added the filter that protects the host's IP stack to %s%s", ", ".join(names), more)
         for protection in sorted(set(failed) - self._failed):
-            LOG.warning("%s: %s", protection.owner.text, protection.problem)
+            LOG.warning("%s: %s", protection.owner.text, protection.problem, extra=about(protection.owner))
         self._failed = frozenset(failed)
         return {protection.owner: Remark("failed", protection.problem) for protection in failed}
 
