@@ -1,10 +1,11 @@
-"""Frames between endpoints and their network's DHCP and DNS service, which has a port on the same bridge.
+"""Flows between endpoints and their network's DHCP and DNS service, which has a port on the same bridge.
 
-Such a frame has SERVICE as its `mesh`: it passes ACLs, and leaves by no link. So no other host hears a
-client's request, and the service's MAC, the same on every bridge, is behind one port of each.
+These frames have SERVICE as their `mesh`, so they pass ACLs and never leave through a link. No other host
+therefore receives a client's request. The service has the same MAC address on every bridge, and each bridge
+reaches that address through one port.
 
-Because these frames pass ACLs, the service may send only from its own addresses. A packet that its namespace
-forwarded would have another source address, so the switch drops it.
+Because these frames pass ACLs, the service may send only from its own addresses. A packet that the service's
+namespace forwarded would have another source address, so the switch drops the packet.
 """
 
 from __future__ import annotations
@@ -123,15 +124,15 @@ def from_service(port: SwitchPort, tag: int) -> Flow:
 
 
 def into_service(port: SwitchPort, tag: int) -> Flow:
-    """Return the flow of output for the service's port.
+    """Return the flow in table output for the service's port.
 
-    The flow matches only frames that arp_nd has marked, so frames from a link or an uplink are dropped.
+    The flow matches only frames that table arp_nd has marked, so frames from a link or an uplink are dropped.
     """
     return _INTO_SERVICE(cookie(port.owner), port=port.ofport, network=tag)
 
 
 def service_sources(service: SwitchService) -> Iterator[Flow]:
-    """Yield the flows of source_address that let the service send only from its own addresses."""
+    """Yield the flows in table source_address that let the service send only from its own addresses."""
     mark = cookie(service.owner)
     sources = {(served.version, served.address) for served in service.addresses} | {(6, service.link_local)}
     for version, address in sorted(sources):

@@ -32,12 +32,12 @@ BRIDGE_RATE, MIN_TENANT_RATE = 4000, 100
 
 
 def share_flows(switch: Switch) -> Iterator[Flow]:
-    """Return the flows of table punt. A bridge without ACLs and routers sends no packet-ins, and has none."""
+    """Return the flows of table punt. A bridge without ACLs and routers needs no flows there."""
     if not _sends_packet_ins(switch):
         return
     mark = cookie(switch.owner)
     yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
-    # Packets from the outer network of a NAT router count for the tenant that receives them.
+    # Packets from the outer network of a NAT router use the share of the tenant that receives them.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
     meter_ids = _meter_ids(switch.networks)
@@ -62,7 +62,7 @@ def _sends_packet_ins(switch: Switch) -> bool:
 
 
 def _meter_ids(networks: tuple[SwitchNetwork, ...]) -> dict[str, int]:
-    """Return the meter id of each tenant. The id follows from the lowest tag of the tenant's networks."""
+    """Return the meter id of each tenant. The id is derived from the lowest tag of the tenant's networks."""
     meter_ids: dict[str, int] = {}
     for network in sorted(networks, key=lambda network: network.tag):
         meter_ids.setdefault(network.tenant, meter_id(network.tag, PACKET_IN_SLOT))

@@ -301,7 +301,7 @@ class PortSecurityApp:
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One for each checked port, one that they share, and one for each DHCP and DNS service."""
+        """Yield a shared part, a part for each port with port security, and a part for each DHCP service."""
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
             securities = (port.security for port in checked if port.security is not None)

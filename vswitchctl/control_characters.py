@@ -23,7 +23,8 @@ _IN_LINE: Final = re.compile(rf"[\t\n{_UNSAFE_IN_DOCUMENTS}]")
 def escape_line(text: str) -> str:
     """Return the text as one line, with each control character written as a JSON escape.
 
-    A line of JSON therefore keeps its values. Escaping a text twice does not change it further.
+    If the text is JSON, its values therefore do not change. Escaping a text twice has the same result as
+    escaping it once.
     """
     return _IN_LINE.sub(_as_json_escape, text)
 
@@ -31,7 +32,8 @@ def escape_line(text: str) -> str:
 def escape_document(text: str) -> str:
     """Escape the text like `escape_line`, but keep its newlines and tabs.
 
-    JSON keeps its values. YAML keeps them if each value that `needs_escaping` is in double quotes.
+    The values in a JSON document do not change. The values in a YAML document do not change if every value
+    for which `needs_escaping` is true is in double quotes.
     """
     return _IN_DOCUMENT.sub(_as_json_escape, text)
 
@@ -42,7 +44,7 @@ def needs_escaping(text: str) -> bool:
 
 
 def escape_markup(text: str) -> str:
-    """Escape an XML or DOT document with character references, so that it keeps its values."""
+    """Escape an XML or DOT document with character references, which do not change its values."""
     return _IN_DOCUMENT.sub(_as_character_reference, text)
 
 

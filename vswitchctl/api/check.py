@@ -65,10 +65,10 @@ def _of_kept(error: Finding, topology: Topology, kept: Collection[str]) -> Findi
 
 
 def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
-    """Check a document against what the host has stored, and return the stored topology that it replaces."""
+    """Check a document against the stored topologies. Return the topology that the document replaces."""
     name = document.topology.name
     stored = known(host, name)
-    # A rollback, and the plan before it, send a document of the history with `exact` set.
+    # A rollback and its plan both send a document from the history, with `exact` set.
     check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
@@ -87,10 +87,11 @@ def _past_versions(host: Host, name: str) -> Iterator[Topology]:
 def check(
     document: TopologyDocument, known: Stored | None = None, past: Callable[[], Iterable[Topology]] = tuple
 ) -> None:
-    """Raises InvalidTopology with every error of the document, each at its place in the sender's file.
+    """Check a document. Raises InvalidTopology with every error and its position in the sender's file.
 
-    known: the stored topology that it replaces; what both have in common is valid.
-    past: returns earlier versions of the topology. It is called only if the document exceeds a limit.
+    `known` is the stored topology that the document replaces. The parts that are the same in both are treated
+    as valid. `past` returns earlier versions of the topology, and is called only if the document exceeds a
+    limit.
     """
     topology, sources = document.topology, document.sources
 

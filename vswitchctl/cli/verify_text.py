@@ -216,7 +216,7 @@ def isolation_line(one: IsolationView) -> str:
 
 
 def protections_line(protections: ProtectionsView) -> str:
-    """Return the line that says how many devices and services keep endpoints inside the switch."""
+    """Return the line that says how many devices and services have their protection."""
     good = protections.checked - len(protections.failed)
     return f"host protection: {good} of {protections.checked} devices and services are in order"
 

@@ -30,10 +30,11 @@ class AclCost:
 
 
 def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
-    """Number of flows of a rule: m peers and n ports need m + n and one for the verdict, never m times n.
+    """Return the number of flows that a rule needs.
 
-    Each verdict is three flows where one of them logs. `peer_families` counts the rule's peers by IP
-    version, with 0 for a MAC address.
+    A rule with m peers and n ports needs m + n flows and one flow for the verdict, never m times n flows. If
+    the rule logs, each verdict needs three flows. `peer_families` counts the rule's peers by IP version. MAC
+    addresses are counted under the key 0.
     """
     verdicts = 3 if rule.logs_opening else 1
     found, conjunctive = 0, False

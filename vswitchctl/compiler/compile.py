@@ -293,7 +293,7 @@ class Compiler:
         self._ends: tuple[TunnelEnds, ...] = ()
 
     def find_culprit(self, facts: Facts, age: Callable[[TunnelEnds], tuple[bool, ...]]) -> str | None:
-        """Return the topology that made the last `compile` fail in what all topologies share."""
+        """Return the topology that made the last `compile` fail in the shared underlay, or None."""
         return find_culprit(self._apps, self._ends, facts, age)
 
     @without_collecting
@@ -306,11 +306,12 @@ class Compiler:
         begin: Callable[[str], None] = lambda _: None,
         with_underlay: bool = True,
     ) -> DesiredState:
-        """The desired state of the host: the union of its topologies, and the underlay of their tunnels.
+        """Return the host's desired state: the union of its topologies, and the underlay of their tunnels.
 
-        Topologies cannot claim the same device. beside: tunnels of further topologies. keep: a topology that
-        may come back into the intent: its flows are cached until then. `begin` is called with the name of a
-        topology before work on that topology, and with an empty name before work on what all of them share.
+        Two topologies cannot claim the same device. `beside` contains the tunnels of additional topologies.
+        `keep` names a topology that may return to the intent, and whose flows stay cached until then. `begin`
+        is called with the name of each topology before that topology is compiled. It is called with an empty
+        name before the parts that all topologies share are compiled.
         """
         self._compilers = {
             name: self._compilers.get(name) or TopologyCompiler(self._apps)

@@ -1,7 +1,7 @@
-"""Limits the parts of a topology whose flows grow with the product of two lists. Pure.
+"""Limits the parts of a topology whose flow count is the product of two list lengths. The module is pure.
 
-The counts are arithmetic, so a refusal never builds the flows that it refuses. The limit of a single ACL is
-in budget.py.
+The counts are calculated without building the flows, so the flows of a refused topology are never built. The
+limit of a single ACL is in budget.py.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ The flows are built in openflow_apps/nat.py. A unit test compares them with the 
 
 
 class Usage(NamedTuple):
-    """The amount that a topology uses of a limit, and the path of the entry that uses the most."""
+    """How much of a limit a topology uses, and the path of the entry that contributes the most."""
 
     amount: int = 0
     largest: Path = ()
@@ -101,7 +101,7 @@ def _measure_route_copies(topology: Topology) -> Usage:
 
 
 def _measure_network_copies(topology: Topology) -> Usage:
-    """Count the pairs of a network and a further bridge on the host that has the most bridges."""
+    """Count the copies of networks on the host with the most bridges. The first bridge does not count."""
     if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
         return Usage()
     bridges = Counter(node.host for node in topology.nodes.values() if type(node) is Bridge)
@@ -109,7 +109,10 @@ def _measure_network_copies(topology: Topology) -> Usage:
 
 
 def _measure_allowed_pairs(topology: Topology) -> Usage:
-    """Count the pairs of a further MAC address and an own IP address, for which port security has flows."""
+    """Count the pairs of an `allowed` MAC address and an IP address of the same interface.
+
+    Port security needs flows for each pair.
+    """
     pairs = Counter[Path]()
     for end, interface in topology.endpoints().items():
         if interface.allowed:
@@ -130,7 +133,7 @@ def _measure_acls(topology: Topology) -> Usage:
     """
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
     if sum(len(interface.acls) for interface in filtered.values()) * MOST_FLOWS <= MAX_ACL_FLOWS:
-        return Usage()  # The limit of each single ACL keeps the sum below the limit.
+        return Usage()  # Even if every ACL has the maximum size, the sum is within the limit.
     attached, hosts = wires(topology).attached, placement(topology)
     uses = {(attached[one.network].get(end, ""), one.acls) for end, one in filtered.items()}
     costs = {cost.name: cost.flows for cost in acl_costs(topology)}

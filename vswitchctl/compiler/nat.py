@@ -162,10 +162,11 @@ def _router(
 def _inside_prefixes(
     topology: Topology, router: Router, outer_prefixes: Iterable[Prefix]
 ) -> tuple[Prefix, ...]:
-    """Return the IPv4 prefixes that are behind a router, as opposed to its outer network.
+    """Return the IPv4 prefixes that are behind a router, and not on the side of its outer network.
 
-    These are the subnets of its networks, and the destinations of its routes with a next hop inside. The
-    longest prefix decides, as in routing. A default route says nothing about where an address belongs.
+    These prefixes are the subnets of the router's networks, and the destinations of its routes that have an
+    inside next hop. The longest prefix decides, as in routing. A default route is ignored, because it does
+    not show on which side an address is.
     """
     outer_network = topology.networks[router.outside or ""]
     routes = [(route.to, is_routed(outer_network, route.via)) for route in router.routes]

@@ -155,9 +155,10 @@ class _Files:
                 f"# {Owner(topology.name, f'networks/{name}').text}",
                 *("no-resolv", "no-hosts", "no-poll", "domain-needed", "no-ping", "dhcp-authoritative"),
                 *("leasefile-ro", "dhcp-lease-max=65536", "quiet-dhcp", "quiet-dhcp6", "quiet-ra"),
-                # dnsmasq would find a lease by the client identifier, which any other client can send.
+                # Without this option, dnsmasq finds a lease by its client identifier, which any client can
+                # forge.
                 "dhcp-ignore-clid",
-                # The host's resolvers know the names of the site's private addresses.
+                # The host's resolvers would reveal the names of the site's private addresses.
                 "bogus-priv" if "host" in options.resolvers else "",
                 *(f"interface={DEVICE}", "except-interface=lo", "bind-dynamic"),
                 *([f"server=127.0.0.1#{RELAY_PORT}"] if options.resolvers else []),

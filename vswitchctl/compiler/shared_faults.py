@@ -1,4 +1,4 @@
-"""Finds the topology that causes an error in the underlay, which all topologies of a host share. Pure."""
+"""Finds the topology that causes an error in a host's shared underlay. The module is pure."""
 
 from __future__ import annotations
 

@@ -241,9 +241,9 @@ def down(settings: Settings, purge: bool, report: Report) -> None:
 
 
 def _seal_kernel_ports() -> None:
-    """Protect the host from the ports of the kernel datapath, before a private switch deletes it."""
+    """Add filters to the kernel datapath's ports before a private Open vSwitch deletes that datapath."""
     if Path("/sys/class/net/ovs-system").exists():
-        from vswitchctl.drivers.netlink import NetlinkDriver  # the import is slow, and only this needs it
+        from vswitchctl.drivers.netlink import NetlinkDriver  # Only this function needs this slow import.
 
         with closing(NetlinkDriver()) as netlink:
             netlink.seal_kernel_ports()

@@ -96,7 +96,7 @@ class Doctor:
         """Diagnose this host; a check that could not run is a finding, too."""
         loop = self._loop
         try:
-            with loop.lock:  # This waits until the current pass has ended or counts as hanging.
+            with loop.lock:  # This waits until the current pass ends or is reported as hanging.
                 pass
         except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
             return *hang_findings(loop), *compile_findings(loop), *diagnose_alone(self._settings, "")

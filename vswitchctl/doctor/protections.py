@@ -1,4 +1,4 @@
-"""Report the devices and services through which an endpoint could get around the OpenFlow tables."""
+"""Report the devices and services through which an endpoint could bypass the OpenFlow tables."""
 
 from __future__ import annotations
 

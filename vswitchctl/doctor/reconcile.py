@@ -25,7 +25,7 @@ def compile_findings(loop: Loop) -> Iterator[FindingView]:
 
 
 def hang_findings(loop: Loop) -> Iterator[FindingView]:
-    """Yield an error for the loop of the host and for each loop of a remote switch that hangs."""
+    """Yield an error for each reconcile loop that hangs, on this host or for a remote switch."""
     for host, hang in loop.hangs().items():
         yield FindingView(
             area="daemon", check="reconcile loop", level="error", remedy=REMEDY,

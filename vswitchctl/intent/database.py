@@ -350,11 +350,14 @@ class IntentDatabase:
         lost: Collection[tuple[str, str]] = (),
         running: Collection[str] = (),
     ) -> None:
-        """Report the NICs on this host that joined a network by its name, and choose what they lack.
+        """Report the NICs on this host that joined a network by its name, and allocate their missing values.
 
-        known: reports that are gone, of which a NIC gets the same again. lost: (domain, MAC address) of those
-        with a dead former host: its reports stop counting unless it disputes that. running: the UUIDs of the
-        domains that are active on this host. Raises Unreachable, ApplyError.
+        `known` contains deleted reports. A NIC that has such a report gets the same values again. `lost`
+        contains the (domain, MAC address) of each NIC whose former host has failed. The reports of the former
+        host stop counting unless that host disputes the claim. `running` contains the UUIDs of the domains
+        that are active on this host.
+
+        Raises Unreachable and ApplyError.
         """
         command = MembersCommand(self._replica, self.host, nics, known, lost, running)
         with self._reading():

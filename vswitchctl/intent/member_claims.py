@@ -34,7 +34,7 @@ _ABOVE_ANY_SINCE = 1 << 64
 
 
 class Takeover(NamedTuple):
-    """The claim of `host` that `holder` has failed. Each new holder gets the full time to dispute it."""
+    """A claim by `host` that `holder` has failed. Each new holder gets the full timeout to dispute it."""
 
     topology: str
     domain: str
@@ -55,13 +55,14 @@ class TakeoverClock:
         self._previous: dict[Takeover, float] | None = None
 
     def begin_round(self) -> None:
-        """Forget the takeovers that the last round did not ask about."""
+        """Start a new round, and forget the takeovers for which the last round did not call `due_at`."""
         self._previous, self._due = self._due, {}
 
     def due_at(self, takeover: Takeover) -> float:
         """Return the monotonic time at which a takeover takes effect unless it is disputed.
 
-        Takeovers that exist before the first round are due at once, so a restart interrupts no recovered VM.
+        Takeovers that exist before the first round are due at once. A restart of the daemon therefore does
+        not interrupt a recovered VM.
         """
         if takeover not in self._due:
             if self._previous is None or takeover in self._previous:
@@ -73,10 +74,10 @@ class TakeoverClock:
 
 
 class Claims:
-    """The decision on the member rows of one topology.
+    """Decides which member rows of one topology count.
 
-    `hosts` are the hosts of the topology, and are empty if any host may take part. `local_nics` holds the
-    rows of the local host in all topologies, as `nic_identities` returns them.
+    `hosts` contains the hosts of the topology, and is empty if any host may take part. `local_nics` contains
+    the rows of the local host in all topologies, in the form that `nic_identities` returns.
     """
 
     def __init__(
@@ -107,7 +108,7 @@ class Claims:
         """The valid rows, with the rows that take precedence first."""
 
     def members(self) -> tuple[Member, ...]:
-        """Return the rows for `with_members`. A row that has to give way has a higher value of `since`."""
+        """Return the rows for `with_members`. A row that is overridden gets a higher value of `since`."""
         return tuple(
             row._replace(since=row.since + penalty * _ABOVE_ANY_SINCE) if penalty else row
             for row, penalty in sorted(self._penalties.items())
@@ -138,7 +139,10 @@ class Claims:
         return not self._hosts or host in self._hosts
 
     def _rank_hosts(self, rows: Sequence[Member], holder: str) -> None:
-        """Put the holder's rows of a VM first. Only a host to which the VM has migrated may add a NIC."""
+        """Rank the rows of a VM so that the holder's rows come first.
+
+        Another host may add a NIC only if the VM has migrated to that host.
+        """
         held = {row.mac: row for row in rows if row.host == holder}
         for row in rows:
             self._penalties[row] = 0 if self._takes_part(row.host) else _NOT_IN_TOPOLOGY
@@ -164,7 +168,7 @@ class Claims:
         return hosts
 
     def _rank_conflicts(self) -> None:
-        """Give a penalty to each row that uses something which another VM has locked and still uses."""
+        """Give a penalty to each row that uses a value which another VM has locked and still uses."""
         users = defaultdict[str, list[Member]](list)
         for row in self._penalties if self._notes.locks else ():
             if row.host == self.holders[row.domain]:
@@ -202,7 +206,10 @@ def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
 
 
 def _impersonation(row: Member, local_nics: Mapping[tuple[str, str], Member]) -> str:
-    """Return why a row is refused if it names a local NIC in another topology or by another spelling."""
+    """Return the reason to refuse another host's row that names a local NIC, or '' to accept the row.
+
+    The row is refused if it names the NIC in another topology, or spells the domain differently.
+    """
     local = local_nics.get((row.domain.lower(), row.mac), row)
     if local.host == row.host or (local.topology, local.domain) == (row.topology, row.domain):
         return ""
@@ -211,7 +218,7 @@ def _impersonation(row: Member, local_nics: Mapping[tuple[str, str], Member]) ->
 
 @lru_cache(maxsize=65536)
 def _invalid(row: Member) -> str:
-    """Return why no daemon can have written a row, or '' if the row is valid."""
+    """Return why a row is invalid, or '' if it is valid. A daemon never writes an invalid row."""
     addresses = tuple(row.ip.split())
     try:
         interface = Interface(network=row.network, ip=addresses)

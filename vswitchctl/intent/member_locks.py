@@ -11,10 +11,10 @@ from vswitchctl.intent.member_notes import LOCK, Note, Notes, dispute_note, hand
 
 @dataclass(frozen=True, slots=True)
 class OwnNotes:
-    """The inputs for the notes of one host in one topology.
+    """The inputs from which the notes of one host in one topology are computed.
 
-    `claims` is the decision on the rows as they will be after this host's transaction. `places` maps each
-    domain to the host where the topology has it now. `running` holds the domains that are active here.
+    `claims` ranks the rows as they will be after this host's transaction. `places` maps each domain to its
+    current host in the topology. `running` contains the domains that are active on this host.
     """
 
     host: str
@@ -48,7 +48,11 @@ class OwnNotes:
                 )
 
     def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
-        """Keep each lock while its VM uses the subject, and lock what this host's NICs are first to use."""
+        """Return the locks that this host should have.
+
+        The host keeps a lock while the lock's VM uses the subject. The host adds a lock for each subject that
+        one of its NICs uses first.
+        """
         kept, new, seen = dict[str, Note](), dict[str, Note](), set[str]()
         for row in self.claims.rows:
             holds = row.host == self.host == self.claims.holders[row.domain]

@@ -1,8 +1,9 @@
-"""Rows of table Member that say which host holds a VM that joined a network by its name.
+"""Notes are rows of table Member that say which host holds a VM that joined a network by its name.
 
 A host can write anything into its own rows, so no column proves which of two rows came first. A row's UUID
-does: ovsdb-server refuses an insert with a UUID that exists (ovsdb-server(7), section 5.2.1), and RBAC keeps
-other hosts from deleting the row. A lock is therefore a row whose UUID is a hash of what it locks.
+can prove it, because ovsdb-server refuses to insert a UUID that already exists (ovsdb-server(7), section
+5.2.1). RBAC prevents other hosts from deleting the row. A lock is therefore a row whose UUID is a hash of the
+locked value.
 
 Notes have no network. Older versions ignore such rows, so notes need no change of the schema.
 """

@@ -67,7 +67,7 @@ def member_addresses(tables: Any, topology: str) -> Taken:
 
 
 class MembersCommand(IntentCommand):
-    """Replace this host's rows and notes. A NIC keeps what was chosen for it, also from another host.
+    """Replaces this host's rows and notes. A NIC keeps its allocated values, even if another host chose them.
 
     If `only_locks` is set, the command writes no new locks except the locks in that set.
     """
@@ -81,9 +81,11 @@ class MembersCommand(IntentCommand):
         lost: Collection[Key],
         running: Collection[str] = (),
     ) -> None:
-        """known: former reports, for NICs that have none now. lost: NICs with a dead former host.
+        """Create the command.
 
-        running: the UUIDs of the domains that are active on this host.
+        `known` contains former reports, which are used for NICs that have no report now. `lost` contains the
+        NICs whose former host has failed. `running` contains the UUIDs of the domains that are active on this
+        host.
         """
         self._replica = replica
         self._host = host
@@ -236,7 +238,11 @@ class _Rows:
         nics: Collection[JoiningNic],
         zones: set[int],
     ) -> None:
-        """zones: all that are in use; those of new members are added. reported: in order of precedence."""
+        """Prepare to allocate values for this host's NICs.
+
+        `zones` contains all conntrack zones that are in use, and the zones of new members are added to it.
+        `reported` contains the rows in order of precedence.
+        """
         self._host = host
         self._topology = stored.declared
         here = {(nic.domain, nic.mac) for nic in nics}
@@ -252,7 +258,7 @@ class _Rows:
         self._locked_addresses = defaultdict[str, list[str]](list)
 
     def avoid(self, locks: Iterable[Note]) -> None:
-        """Give new NICs no address and no zone that one of these locks reserves."""
+        """Prevent new NICs from getting an address or a zone that one of these locks reserves."""
         for lock in locks:
             kind, _, value = lock.subject.partition(" ")
             if kind == ZONE and value.isdecimal() and len(value) <= len(str(LAST_ZONE)):

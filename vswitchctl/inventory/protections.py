@@ -40,7 +40,7 @@ class ProtectionService:
         self._loop = loop
 
     def views(self) -> tuple[ProtectionView, ...]:
-        """Return the protections of this host, and the places that cannot have any. Raises ApplyError."""
+        """Return this host's protections, and the places that cannot be protected. Raises ApplyError."""
         loop = self._loop
         netlink, filters = loop.netlink.read(), loop.state.protection.report()
         domains = ObservedDomains() if loop.domains is None else loop.domains.read()
@@ -99,7 +99,7 @@ def _service_problem(namespace: str) -> str:
 def _uplink_views(
     local: Topology, desired: DesiredState, devices: Mapping[str, Device], filtered: Set[str]
 ) -> Iterator[ProtectionView]:
-    """Name the uplinks that lead to the host's IP stack."""
+    """Describe the uplinks that lead to the host's IP stack."""
     on_shared_lan = {
         end for topology, *ends in desired.lan_uplinks.values() if topology == local.name for end in ends
     }
@@ -135,7 +135,7 @@ def _uplink_views(
 
 
 def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[ProtectionView]:
-    """Name the NICs that are unprotected from the start of their VM until the daemon connects them."""
+    """Describe the NICs that are unprotected from the start of their VM until the daemon connects them."""
     nics = {
         (name, nic.mac): nic
         for domain in domains.domains
@@ -169,7 +169,7 @@ def _is_own_linux_bridge(node: object) -> bool:
 
 
 def _first_place(nic: DomainInterface, own_bridges: Set[str], own_networks: Set[str]) -> str:
-    """Return what libvirt does with the TAP device of a NIC, or '' if the device is protected there."""
+    """Describe where libvirt first puts a NIC's TAP device. Return '' if the device is protected there."""
     if nic.type == "ethernet":
         return "leaves the TAP device in the host's network namespace"
     if nic.type == "network" and nic.source not in own_networks:

@@ -24,13 +24,15 @@ class HostFilter(StrEnum):
 class ForeignDevices:
     """The devices that receive frames from endpoints, but have no ownership mark.
 
-    `bridges` maps the bridge of each of our libvirt networks to that network. `taps` contains the TAP devices
-    that libvirt has finished setting up. No other TAP device may get a qdisc, because libvirt fails to start
-    a VM if it cannot add its own ingress qdisc for a bandwidth limit.
+    `bridges` maps the bridge of each of our libvirt networks to that network.
 
-    `uplinks` maps the uplink devices that need a filter, unless the host uses them, to their nodes.
-    `has_all_uplinks` is false while a topology has not been read or does not compile. An uplink that is not
-    listed then keeps the filter that it has.
+    `taps` contains the TAP devices that libvirt has finished setting up. No other TAP device may get a qdisc,
+    because libvirt fails to start a VM if it cannot add its own ingress qdisc for a bandwidth limit.
+
+    `uplinks` maps uplink devices to their nodes. These devices need a filter unless the host uses them.
+
+    `has_all_uplinks` is false while a topology has not been read or does not compile. In that case, an uplink
+    that is not listed keeps its current filter.
     """
 
     bridges: Mapping[str, Owner] = field(default_factory=dict)

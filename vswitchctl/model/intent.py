@@ -36,7 +36,7 @@ class Stored:
     members: NICs that joined by a network's name in libvirt; `topology` has their nodes already.
     refused: entity of such a node -> why its NIC has no network.
     document: the topology without members, None where there are none.
-    refused_claims: the claims of hosts on members that have no effect.
+    refused_claims: the refused claims that hosts have made on members.
     """
 
     topology: Topology

@@ -51,9 +51,9 @@ def limits_packet_ins(identifier: int) -> bool:
 
 
 def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:
-    """Return the meters without the tenants' packet-in meters whose ids a datapath does not accept.
+    """Return the meters, except the tenants' packet-in meters whose ids the datapath does not accept.
 
-    Flows work without such a meter: their packet-ins then pass the bridge's meter for controllers.
+    Flows still work without such a meter. The bridge's meter for controllers then limits their packet-ins.
     """
     if highest_id >= OURS.stop:
         return meters

@@ -491,7 +491,7 @@ class SwitchNat:
     pool: first and last address that all but `floating` have outside. prefixes: all its addresses there.
     single: each of them but the gateway's. lan: whether several hosts are on the physical LAN of the network.
     host: the MAC there of the one that translates by the pool and port forwards, 0 where each does. answers:
-    whether that is this host. inside: the prefixes behind the router, which are no valid sources outside.
+    whether that is this host. inside: the prefixes behind the router. They are invalid as outside sources.
     """
 
     router: int

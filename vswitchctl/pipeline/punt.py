@@ -1,8 +1,8 @@
-"""Packet-in and packet-out: packets that flows punt to the daemon, and its answers.
+"""Packet-in and packet-out: packets that flows punt to the daemon, and the daemon's replies.
 
 A flow punts a copy with `tenant_punt`, and the opcode tells the daemon the reason. The app that compiles such
-flows declares their handlers in `answers`. Without a daemon the copy is lost, and the packet itself goes as
-its flow says.
+flows declares their handlers in `answers`. If the daemon is not running, the copy is lost, and the flow still
+applies its other actions to the original packet.
 """
 
 from __future__ import annotations
@@ -56,11 +56,12 @@ class Opcode(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class PacketIn:
-    """A packet-in. Everything but `bridge` is untrusted.
+    """A packet-in. Every field except `bridge` is untrusted.
 
-    cookie, table: of the flow that sent it. fields: registers and in_port by name; those not there are 0.
-    data: the frame as it was in that table. share: identifies the tenant, and is empty if none is known.
-    After `tenant_punt`, the cookie is meaningful only for `Opcode.LOG`.
+    `cookie` and `table` belong to the flow that sent the packet. After `tenant_punt`, the cookie is
+    meaningful only for `Opcode.LOG`. `fields` maps the names of the registers and in_port to their values,
+    and a missing field is 0. `data` is the frame as it was in that table. `share` identifies the tenant, and
+    is empty if the tenant is unknown.
     """
 
     bridge: str

@@ -16,12 +16,13 @@ _REMEDY = "nothing was changed; report this defect of vswitchctl or of an instal
 
 
 def desired_with(loop: Loop, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
-    """The desired state; ports that are not there yet have the numbers that they will request.
+    """Return the desired state with the candidate. The caller must hold the loop's lock.
 
-    Hold the loop's lock. Raises InternalError if the candidate does not compile, or makes another topology
-    fail. A topology that already fails without the candidate is no obstacle.
+    Ports that do not exist yet have the numbers that they will request. The loop's compiler caches the parts
+    that the candidate does not change, so the cost depends on the size of the change.
 
-    The loop's own compiler caches what the candidate does not change: so this costs what it changes.
+    Raises InternalError if the candidate does not compile, or makes another topology fail. A topology that
+    already fails without the candidate does not cause this error.
     """
     stored = {name: one for name, one in loop.store.read().items() if one.concerns(loop.host)}
     known = stored.get(candidate.topology.name)

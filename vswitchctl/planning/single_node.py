@@ -86,9 +86,10 @@ def _refuse_invalid(stored: Stored, change: NodeChange) -> None:
 
 
 def _may_exceed_limits(topology: Topology, change: NodeChange) -> bool:
-    """Check whether the node adds to a limit on flows, which is costly to measure in a large topology.
+    """Check whether the node can raise a flow count that has a limit.
 
-    An interface in a network of a router may give its bridge a copy of all routes and port forwards.
+    Measuring these counts is slow in a large topology. An interface in a router's network may give its bridge
+    a copy of all routes and port forwards.
     """
     interfaces = change.node.interfaces.values() if change.node is not None else ()
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)

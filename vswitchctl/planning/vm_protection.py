@@ -42,9 +42,10 @@ def machine_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
 def lost_members(
     stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
 ) -> Iterator[str]:
-    """For a plan: machines that joined a network by its name, and lose it. after: None for a destroy.
+    """Yield a plan's warning for each VM that joined a network by its name and would lose that network.
 
-    `refused` holds the reason for each VM that the new topology refuses.
+    `after` is None if the topology is destroyed. `refused` contains the reason for each VM that the new
+    topology refuses.
     """
     if stored is None or stored.document is None:  # it has no members
         return

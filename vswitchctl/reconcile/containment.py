@@ -1,6 +1,7 @@
-"""Confines an error of the compiler to the topology that causes it.
+"""Confines a compiler error to the topology that causes it.
 
-The other topologies are compiled without the faulty topology, which `held.py` holds as it is on the host.
+The other topologies are compiled without the faulty topology. `held.py` keeps the faulty topology unchanged
+on the host.
 """
 
 from __future__ import annotations
@@ -77,7 +78,8 @@ class ContainedCompiler:
         }
         with_underlay = True
         while True:
-            # The compiler drops the cache of a topology that is left out. An error may have damaged it.
+            # The compiler discards the cache of a topology that is left out, because an error may have
+            # damaged that cache.
             healthy = {name: stored for name, stored in intent.items() if name not in faults}
             ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
             try:
@@ -90,7 +92,7 @@ class ContainedCompiler:
                 culprit = name or self._compiler.find_culprit(facts, partial(self._age, ovs))
                 if culprit is None or (culprit in faults and not with_underlay):
                     raise
-                if culprit in faults:  # Even the tunnels that exist fail, so the underlay is held as well.
+                if culprit in faults:  # The existing tunnels fail too, so leave the underlay unchanged.
                     with_underlay = False
                     continue
                 faults[culprit] = self._record(intent[culprit], error, began)
@@ -113,7 +115,11 @@ class ContainedCompiler:
         self._on_topology(topology)
 
     def _age(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
-        """Return whether the tunnels are unchanged since the last pass, and whether the topology has any."""
+        """Return the sort key with which `find_culprit` tries older tunnels first.
+
+        The key says whether the tunnels are unchanged since the last pass, and whether the topology has
+        tunnel ports on the host.
+        """
         owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
         return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)
 
@@ -130,7 +136,7 @@ class ContainedCompiler:
         return fault
 
     def _waiting(self, desired: DesiredState, reasons: Mapping[str, str]) -> dict[Owner, str]:
-        """Return a reason for each healthy topology that needs a change of the underlay, which is held."""
+        """Return a reason for each healthy topology whose change to the underlay has to wait."""
         reason = f"the underlay is left as it is, because topology '{min(reasons)}' does not compile"
         changed = (tunnels for tunnels in desired.ends if tunnels not in self._last.ends)
         return {tunnels.owner: reason for tunnels in changed if tunnels.owner.topology not in reasons}

@@ -219,7 +219,8 @@ class DevicePass:
     def remove(self) -> None:
         """Remove what is no longer declared: ports and bridges, then links and namespaces."""
         faults, ovs = self.desired.faults, self._state.ovs
-        # A topology may fail only once its new ports have numbers. It then keeps its old devices, too.
+        # A topology may fail to compile only after its new ports have received their numbers. Such a topology
+        # also keeps its old devices.
         before = self._compare() if faults else self._before
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
@@ -299,7 +300,7 @@ class DevicePass:
         wrong = {**self._failures, **self._flows.failures, **faults}
         failures |= wrong
         self.overtaken = overtaken(self._attempted, after) - wrong.keys()
-        # The compiler is tried in each pass, so its back-off ends when a topology compiles again.
+        # Every pass retries the compilation, so a topology's back-off ends when it compiles again.
         tried = self._tried | {whole_topology(name) for name in last}
         self._backoff.note(failures.keys(), tried, self.overtaken)
         bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)

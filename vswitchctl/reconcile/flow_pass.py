@@ -109,11 +109,11 @@ class FlowPass:
         return [name for name in self._existing & bridges.keys() if bridges[name].owner.topology in faults]
 
     def _held_without_flows(self) -> list[str]:
-        """Return the held bridges whose flows are left alone. They still need a session for packet-ins."""
+        """Return the held bridges whose flows are not changed. They still need a session for packet-ins."""
         return [bridge for bridge in self._held() if bridge not in self._desired.flows]
 
     def _keep_held_zones_closed(self) -> None:
-        """Give no interface a conntrack zone that the flows of a held bridge still use."""
+        """Prevent interfaces from getting a conntrack zone that the flows of a held bridge still use."""
         for held in self._held():
             if held in self._unanswered:  # `_old_users` names this bridge.
                 continue

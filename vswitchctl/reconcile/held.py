@@ -1,7 +1,8 @@
-"""The desired state of a topology that does not compile: it is held as it is on the host. Pure.
+"""Computes the desired state of a topology that does not compile. The module is pure.
 
-The held devices are the observed ones, and not the ones that were compiled last. A daemon that has just
-started has no earlier result, and an earlier result may name a TAP that now belongs to another VM.
+Such a topology is "held", which means that it stays as it is on the host. Its desired devices are the
+observed devices, and not the devices from the last compilation. A daemon that has just started has no earlier
+result, and an earlier result may name a TAP device that now belongs to another VM.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ IsHeld = Callable[[Owner], bool]
 
 
 def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[TunnelEnds]:
-    """Yield what the existing tunnels of a topology need of the underlay, so that the underlay keeps it."""
+    """Yield the parts of the underlay that a topology's existing tunnels need, so that they are kept."""
     tunnels = [
         (port.tunnel, ovs.owned.bridges[key.bridge].datapath_type == "netdev")
         for key, port in ovs.owned.ports.items()
@@ -58,8 +59,9 @@ def with_held(
 ) -> DesiredState:
     """Return the desired state together with everything that the held owners have on the host.
 
-    `last` is the desired state of the last pass. A held bridge has its flows and meters from there, so they
-    are still repaired. If `last` has none, as after a restart, the flows of the bridge are left alone.
+    `last` is the desired state of the last pass. The flows and meters of a held bridge are copied from
+    `last`, so they are still repaired. If `last` has no flows for the bridge, as after a restart, the
+    bridge's flows are not changed.
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
@@ -87,7 +89,7 @@ def with_held(
 
 
 def with_cookies(desired: DesiredState, cookies: Mapping[int, Owner]) -> DesiredState:
-    """Return the desired state with the owners of further flows."""
+    """Return the desired state with additional cookies, which identify the owners of flows."""
     return replace(desired, cookies=ChainMap(desired.cookies, cookies))  # type: ignore[arg-type]  # read-only
 
 
@@ -103,11 +105,11 @@ def without_held_pairs(plan: WiringPlan, desired: DesiredState) -> WiringPlan:
 def _kept_ports(
     wanted: OvsState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> Iterator[tuple[PortKey, OvsPortSpec]]:
-    """Yield the ports of held owners, except for three kinds that must be deleted.
+    """Yield the ports of held owners, except for three kinds of ports that must be deleted.
 
-    The port of a VM that has stopped would connect the next VM whose TAP gets the same name. A device that
-    another topology now declares belongs to that topology. An uplink that the host shared before it rebooted
-    would cut the host off.
+    The first kind is the port of a stopped VM, which would connect the next VM whose TAP device gets the same
+    name. The second kind is a device that another topology now declares. The third kind is an uplink that the
+    host shared before it rebooted, because that port would disconnect the host.
     """
     claimed = {name for key, port in wanted.ports.items() for name in (key.name, *port.devices(key.name))}
     lost = {change.key for change in lost_uplinks(netlink, ovs)}

@@ -165,7 +165,7 @@ class Loop:
         return (None if self.remote is None else self.remote.at(bridge)) or self
 
     def hangs(self) -> dict[str, Activity]:
-        """Return what hangs, for this host and for each of its remote switches whose loop hangs."""
+        """Return the hangs of this host's loop and of the loops of its remote switches."""
         loops = (self, *(() if self.remote is None else self.remote.loops()))
         return {loop.host: hang for loop in loops if (hang := loop.lock.hang()) is not None}
 
@@ -283,7 +283,7 @@ class Loop:
             self.state.remember(done.desired)
         except VswitchctlError as error:
             LOG.warning("cannot reconcile now: %s", error)
-            with suppress(RetryableError):  # the filters need neither a database nor the switch
+            with suppress(RetryableError):  # The filters do not need a database or the switch.
                 self.state.protection.repair()
             done, doings = replace(self._pass, stale=str(error), changes=0), Doings()
         finally:

@@ -156,4 +156,4 @@ class Watcher:
         """A pass has ended, and `current` returns it."""
 
     def hangs(self) -> None:
-        """The loop has begun to hang. Unlike the other methods, it runs in the watchdog's thread."""
+        """Handle the start of a hang. Unlike the other methods, this method runs in the watchdog's thread."""

@@ -42,7 +42,7 @@ class Activity(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """The reason that statuses give if the thread hangs."""
+        """Return the reason that is shown in a status if the thread hangs."""
         return f"the reconcile loop hangs while {self.step}, so no change is applied"
 
 
@@ -88,10 +88,10 @@ class WatchedLock:
         self._lock.release()
 
     def progress(self, step: str = "", wait: float = 0.0) -> None:
-        """Record that the holder, or a thread that works for the holder, has made progress.
+        """Record that the lock's holder, or a thread that works for the holder, has made progress.
 
-        `step` says what it does next, and defaults to the same as before. `wait` is the number of seconds
-        that this step may take in addition to the timeout.
+        `step` describes the next step, and defaults to the previous description. `wait` is the number of
+        seconds that this step may take in addition to the timeout.
         """
         holder = self._holder
         if holder is not None:

@@ -87,7 +87,7 @@ class _Ring(Sequence[EventView]):
 
 
 class _FairRing(_Ring):
-    """A ring that makes room by discarding the oldest event of the tenant that has the most events in it."""
+    """A ring buffer that, when it is full, discards the oldest event of the tenant with the most events."""
 
     def __init__(self, size: int) -> None:
         super().__init__(size)

@@ -95,7 +95,7 @@ class NetworkPools:
         holes = self._group_by_subnet(named.in_network(name, subnets))
         self.pools: list[SubnetPool] = []
         for position, whole in enumerate(subnets):
-            # A name for the whole subnet, as in `allowed`, does not take the subnet's addresses away.
+            # An entry that names the whole subnet, as `allowed` may, does not exclude the subnet's addresses.
             excluded = [*blocked.overlapping(whole), *(span for span in holes[position] if span != whole)]
             skipped = named.everywhere[whole.version] if whole.first < whole.last else ()
             free = AddressSequence(without(ranges[position] or [whole], excluded), skipped)
@@ -135,15 +135,15 @@ class SubnetPool:
     def __init__(
         self, network: str, subnet: AnyNetwork, free: AddressSequence, blocked: SpanSet, *, has_range: bool
     ) -> None:
-        """`blocked` holds the addresses that an interface may not keep, even if it has them already."""
+        """Create the pool. An interface may not keep an address in `blocked`, even if it already has it."""
         self._name, self._subnet, self._has_range = network, subnet, has_range
         self._free, self._blocked = free, blocked
         self._next_try: dict[int, int] = {}
 
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
-        """Return the first address that the interface has already and can keep, or ''.
+        """Return the first address that the interface already has and can keep, or ''.
 
-        `kept` are the former addresses of the interface in this subnet.
+        `kept` contains the former addresses of the interface in this subnet.
         """
         network = int(self._subnet.network_address)
         formed = [self._text(network | slaac_identifier(mac))] if self._forms else []
@@ -155,9 +155,9 @@ class SubnetPool:
         return ""
 
     def free(self, mac: str, used: Collection[str]) -> str:
-        """Return the first free address from the position that follows from the MAC. Raises Conflict.
+        """Return the first free address, starting at an offset derived from the MAC address. Raises Conflict.
 
-        The pool remembers which addresses it found in `used`, and jumps over them in later calls. Call
+        The pool remembers which addresses it found in `used`, and skips them in later calls. Call
         `forget_used` after you remove an address from `used`.
         """
         size = self._free.size

@@ -1,4 +1,4 @@
-"""Ranges of IP addresses as numbers, and searches in many such ranges. Pure."""
+"""Represents ranges of IP addresses as numbers, and searches many such ranges. The module is pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Span(NamedTuple):
 
     @staticmethod
     def of(text: str) -> Span:
-        """Of a range, an address or a subnet as the model has them."""
+        """Return the span of a range, an address or a subnet in the model's notation."""
         return _span(text)
 
     def covers(self, other: Span) -> bool:
@@ -57,7 +57,7 @@ class SpanSet:
 
 
 def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
-    """Return the addresses that are in a span and in no hole, in ascending order and each address once."""
+    """Return the addresses that are in a span and not in a hole, sorted and without duplicates."""
     remaining, all_holes = list[Span](), SpanSet(holes)
     for span in SpanSet(spans).spans:
         first = span.first
@@ -71,9 +71,10 @@ def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
 
 
 class AddressSequence:
-    """The addresses of sorted, disjoint spans, without some single addresses, numbered from 0.
+    """A sequence of the addresses in sorted, disjoint spans. The first address has the index 0.
 
-    The sorted list `skipped` is only searched and never copied, so all networks can share one long list.
+    The addresses in the sorted list `skipped` are left out. That list is only searched and never copied, so
+    all networks can share one long list.
     """
 
     def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:

@@ -34,7 +34,7 @@ An interface gets an address in each subnet, so a small file could otherwise req
 
 
 class NoAddressLeft(Conflict):
-    """A range is used up, or too many addresses are requested. end: the interface that gets no address."""
+    """A range is used up, or too many addresses are requested. `end` is the affected interface."""
 
     def __init__(self, message: str, remedy: str = "", end: str = "") -> None:
         super().__init__(message, remedy)
@@ -151,7 +151,10 @@ def with_chosen_addresses(
 
 
 def _refuse_too_many(topology: Topology, former: Topology | None, automatic: Mapping[str, Interface]) -> None:
-    """Raise NoAddressLeft beyond MAX_FURTHER_ADDRESSES. Addresses that were chosen earlier do not count."""
+    """Raise NoAddressLeft if the new addresses exceed MAX_FURTHER_ADDRESSES.
+
+    Addresses that an earlier change chose do not count.
+    """
     further = dict[str, int]()
     for end, interface in automatic.items():
         network = topology.networks.get(interface.network)

@@ -44,7 +44,7 @@ class ReservedMacs:
         self._derived: dict[str, dict[str, str]] = {}
 
     def use(self, network: str, mac: str) -> str | None:
-        """Return what a MAC address is used for in a network, or None if an endpoint may have it."""
+        """Return the purpose of a reserved MAC address in a network, or None if it is not reserved."""
         hop = self.next_hop(network, mac)
         return self.derived_use(network, mac) if hop is None else hop.description
 
@@ -53,7 +53,7 @@ class ReservedMacs:
         return self._declared_hops.get((network, mac))
 
     def derived_use(self, network: str, mac: str) -> str | None:
-        """Return the use of a MAC address that vswitchctl derives for the network, or else None."""
+        """Return the purpose of a MAC address that vswitchctl derives for the network, or else None."""
         if not mac.startswith(derived_macs.DERIVED) or network not in self._topology.networks:
             return None
         if network not in self._derived:
@@ -62,7 +62,7 @@ class ReservedMacs:
 
     @cached_property
     def next_hops(self) -> Mapping[str, list[NextHop]]:
-        """The next hops of all routes, by the network that they are in."""
+        """Return the next hops of all routes, grouped by network."""
         hops = defaultdict[str, list[NextHop]](list)
         for name, router in self._topology.routers.items():
             if not router.routes:
@@ -80,7 +80,7 @@ class ReservedMacs:
         }
 
     def _derive(self, network: str) -> Iterator[tuple[str, str]]:
-        """Yield each derived MAC address of a network together with its use."""
+        """Yield each derived MAC address of a network together with its purpose."""
         topology, spec = self._topology, self._topology.networks[network]
         uplinks = uplinks_of(topology, network)
         if spec.gateway:

@@ -237,7 +237,10 @@ def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator
 
 
 def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
-    """Run the checks until they have found MAX_FINDINGS errors. Warnings beyond that number are counted."""
+    """Yield the issues from the checks, and stop after MAX_FINDINGS errors.
+
+    At most MAX_FINDINGS warnings are yielded. Additional warnings are only counted.
+    """
     counts = Counter[str]()
     for issue in chain.from_iterable(check(subject) for check in checks):
         counts[issue.severity] += 1

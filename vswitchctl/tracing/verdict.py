@@ -197,7 +197,7 @@ class Judge:
         return Decision("dropped", f"dropped {place}{reason}", last)
 
     def _untranslated(self, step: TraceStep, owner: Owner, rule: int) -> str:
-        """Return the reason why a table of NAT dropped the packet."""
+        """Return the reason why a NAT table dropped the packet."""
         router = self.rule_words(owner, 0)
         if rule == INSIDE_SOURCE_RULE:
             return f"the packet comes from outside, but its source address is behind {router}"

@@ -57,7 +57,7 @@ class Switches:
 
     @property
     def silent(self) -> frozenset[str]:
-        """Return the hosts and remote switches that could not be asked so far."""
+        """Return the hosts and remote switches that have failed to reply so far."""
         return frozenset(self._silent)
 
     def _meet(self, stored: Stored, host: str, node: str) -> None:

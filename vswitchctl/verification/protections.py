@@ -15,7 +15,7 @@ from vswitchctl.tracing.hosts import API
 
 
 class SiteProtections(NamedTuple):
-    """The protections that the hosts reported. `unread` has an assumption for each silent host."""
+    """The reported protections. `unread` has an assumption for each host that did not report."""
 
     views: tuple[ProtectionView, ...]
     unread: tuple[AssumptionView, ...]
@@ -50,7 +50,7 @@ def site_protections(
     for other, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # an earlier release has neither the route nor the protections
+        except VswitchctlError as error:  # An earlier release lacks this API route and the protections.
             reasons[other] = error.message
     unread = tuple(
         AssumptionView(

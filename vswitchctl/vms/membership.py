@@ -226,7 +226,7 @@ class Membership(Watcher):
                 self.journal.record(NewEvent(kind, message, *owner))
 
     def _tell_refused_claims(self, intent: Intent) -> None:
-        """Log each refused claim once. A claim that may belong to a moving VM is logged only if it lasts."""
+        """Log each refused claim once. A claim that a moving VM could explain is logged only if it lasts."""
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
         self._told_claims &= claims
         for topology, claim in sorted(claims - self._told_claims):

@@ -82,7 +82,7 @@ def _completing(
             asking.start()
             asking.join(SECONDS)
             if not asking.is_alive():
-                return sorted(name for name in found if escape_line(name) == name)  # The shell prints them.
+                return sorted(name for name in found if escape_line(name) == name)  # The shell prints names.
         return []
 
     return complete

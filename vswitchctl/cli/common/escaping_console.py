@@ -1,4 +1,4 @@
-"""A Rich console that escapes control characters in all text. Get one from `output.console`."""
+"""A Rich console that escapes control characters in all text. Use `output.console` to get this console."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ def is_plain(stream: TextIO) -> bool:
 
 
 def print_text(text: str) -> None:
-    """Print one line. A line of JSON keeps its values."""
+    """Print one line. If the line is JSON, escaping does not change its values."""
     sys.stdout.write(f"{escape_line(text)}\n")
 
 
@@ -61,7 +61,7 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
     """Print each text on a line of its own, on standard output or standard error."""
     stream = sys.stderr if err else sys.stdout
     stream.writelines(f"{escape_line(line)}\n" for line in lines)
-    stream.flush()  # The other stream may go to the same file.
+    stream.flush()  # The other stream may write to the same file.
 
 
 def print_document(text: str, *, markup: bool = False) -> None:

@@ -1,4 +1,4 @@
-"""Decides which DNS messages the relay passes on, and how many. RFC 1035 section 4.1 defines the format."""
+"""Decides which DNS messages the relay forwards, and at what rate. The format is in RFC 1035 section 4.1."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def refusal_code(request: bytes) -> int | None:
 
 
 def error_reply(request: bytes, code: int) -> bytes:
-    """Return a reply with a response code. It repeats the question, by which dnsmasq finds its request."""
+    """Return a reply with a response code. The reply repeats the question, so that dnsmasq can match it."""
     identifier, flags, questions, *_ = _HEADER.unpack_from(request)
     question = _first_question(request) if questions else b""
     flags = _RESPONSE | flags & (_OPCODE | _RECURSION_DESIRED) | _RECURSION_AVAILABLE | code
@@ -67,7 +67,7 @@ def error_reply(request: bytes, code: int) -> bytes:
 
 
 def _first_question(request: bytes) -> bytes:
-    """Return the name, type and class after the header, or no bytes if they are malformed."""
+    """Return the name, type and class of the first question, or b"" if the question is malformed."""
     body, name_end = request[_HEADER.size :], 0
     while name_end < min(len(body), _MAX_NAME_BYTES) and body[name_end] <= _MAX_LABEL_BYTES:
         if body[name_end] == 0:

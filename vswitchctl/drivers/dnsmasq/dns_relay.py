@@ -1,7 +1,7 @@
-"""Passes the DNS queries of one dnsmasq on to resolvers, from a socket in its namespace to one of the host.
+"""Relays the DNS queries of one dnsmasq to resolvers, from its namespace to the host's namespace.
 
 A resolver sees the host's address as the source, and may allow updates or zone transfers from that address.
-The relay therefore passes only ordinary queries (`dns_queries.py`).
+The relay therefore forwards only ordinary queries (`dns_queries.py`).
 """
 
 from __future__ import annotations
@@ -136,7 +136,7 @@ class Relay(asyncio.DatagramProtocol):
 
 
 async def _read_message(reader: asyncio.StreamReader) -> bytes:
-    """Read a message that follows its length (RFC 1035 section 4.2.2). Raises OSError and EOFError."""
+    """Read a length-prefixed message (RFC 1035 section 4.2.2). Raises OSError and EOFError."""
     async with asyncio.timeout(TCP_TIMEOUT):
         return await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
 

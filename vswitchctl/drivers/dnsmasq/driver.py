@@ -84,10 +84,10 @@ class ServiceDriver:
         return failures
 
     def _bring_protected(self, namespace: str, spec: ServiceSpec) -> None:
-        """Protect a namespace that is new to this daemon, and update its dnsmasq.
+        """Protect a namespace if this daemon has not yet done so, and update the namespace's dnsmasq.
 
-        The keeper repairs the protection from then on. If the kernel cannot provide the protection, dnsmasq
-        still serves the network, and the error is raised afterwards.
+        After that, the keeper repairs the protection. If the kernel cannot provide the protection, dnsmasq
+        still serves the network, and the error is raised after dnsmasq has been updated.
         """
         try:
             if namespace not in self._protected:

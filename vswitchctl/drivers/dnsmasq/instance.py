@@ -175,8 +175,9 @@ class Instance:
     def _start(self, program: str) -> None:
         enter(self.namespace)
         if _ROUTES_IPV6.exists():
-            # Else its neighbour advertisements say that it is no router, and hosts drop their default route:
-            # RFC 4861 section 7.2.5. The rules of `no_forwarding.py` keep it from forwarding any packet.
+            # With forwarding off, the service's neighbour advertisements say that it is not a router, and
+            # hosts delete their default route (RFC 4861 section 7.2.5). The rules in `no_forwarding.py`
+            # prevent the namespace from forwarding any packet.
             _ROUTES_IPV6.write_text("1")
         command = [
             program,

@@ -1,9 +1,10 @@
-"""Process that starts dnsmasq instances again when they end, and passes their queries on to resolvers.
+"""The process that restarts dnsmasq instances when they exit, and relays their queries to resolvers.
 
-It runs whether or not the daemon does. An instance has no way out of its namespace but this: a socket there,
-opened by this process, which sends queries on from the host's own namespace. So nothing but DNS messages
-passes between a tenant's network and the host. The process also keeps each namespace protected
-(`protection.py`).
+The keeper runs even if the daemon is stopped. It opens a socket in the namespace of each instance, and
+forwards the queries from that socket through the host's own namespace. That socket is the instance's only
+path out of its namespace, so only DNS messages pass between a tenant's network and the host.
+
+The keeper also keeps each namespace protected (`protection.py`).
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ class Keeper:
         self._attempts: dict[str, tuple[int, float]] = {}
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
-        # The relays of one network share a limit, which exists as long as any of them does.
+        # The relays of one network share a limit. The limit exists as long as one of these relays exists.
         self._limits = WeakValueDictionary[str, QueryLimit]()
 
     async def run(self) -> None:

@@ -75,7 +75,7 @@ def _discards_first(rules: list[bytes]) -> bool:
 
 
 def _read_rules(channel: Channel, family: int) -> list[bytes]:
-    """Return the rules that Linux applies to a packet for another address, in their order."""
+    """Return, in order, the rules that Linux applies to a packet that is not for a local address."""
     rules = []
     for rule in channel.dump(rtnl.RTM_GETRULE):
         rule_family, _, _, _, table, _, _ = _RULE_HEADER.unpack_from(rule)

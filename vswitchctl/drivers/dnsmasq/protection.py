@@ -25,7 +25,7 @@ REPAIR_DELAY: Final = 0.1
 
 
 def protect(namespace: str) -> None:
-    """Add whatever is missing of the blackhole rules and the request filter. Raises UserError."""
+    """Add the blackhole rules and the request filter if they are missing. Raises UserError."""
     try:
         with_channel_in(namespace, _protect)
     except OSError as error:
@@ -66,7 +66,7 @@ class Guard:
 
 
 def _open_sockets(namespace: str) -> list[socket.socket]:
-    """Open the guard's sockets in a namespace. The release gate needs none if the kernel has no IPv6."""
+    """Open the guard's sockets in a namespace. The release gate gets no sockets if the kernel lacks IPv6."""
     enter(namespace)
     gate_sockets = [open_release_socket(), open_loopback_socket()] if socket.AF_INET6 in ip_families() else []
     return [_open_change_socket(), *gate_sockets]
@@ -99,7 +99,7 @@ async def _keep_protected(instance: Instance, changes: socket.socket, report: Ca
 
 
 async def _wait_for_changes(changes: socket.socket) -> None:
-    """Wait for a notification, and discard all notifications that have arrived by REPAIR_DELAY later."""
+    """Wait for a notification, then wait for REPAIR_DELAY and discard all pending notifications."""
     try:
         await asyncio.get_running_loop().sock_recv(changes, 1)
         await asyncio.sleep(REPAIR_DELAY)

@@ -33,7 +33,7 @@ IA_HEADERS: Final = {3: 12, 4: 4}
 
 MAX_FRAME_BYTES: Final = 1514
 
-# Python lacks these constants of linux/if_ether.h, asm-generic/socket.h and linux/in6.h.
+# These constants from linux/if_ether.h, asm-generic/socket.h and linux/in6.h are missing in Python.
 _ETH_P_ALL, _SO_ATTACH_FILTER, _IPV6_FREEBIND = 3, 26, 78
 
 _RELEASES_ONLY: Final = bpf.assemble(

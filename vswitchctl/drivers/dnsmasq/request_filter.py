@@ -26,7 +26,8 @@ from vswitchctl.drivers.netlink.ingress_filter import (
     set_filter,
 )
 
-# These are offsets in an Ethernet frame. They hold because the filter drops IP options and extension headers.
+# These are offsets in an Ethernet frame. The offsets are fixed because the filter drops packets with IP
+# options or extension headers.
 SOURCE_MAC, ETHERTYPE = 6, 12
 IPV4_VERSION, IPV4_FRAGMENT, IPV4_PROTOCOL, IPV4_SOURCE, IPV4_PAYLOAD = 14, 20, 23, 26, 34
 IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_PAYLOAD = 20, 22, 54
@@ -160,7 +161,8 @@ _VERDICTS: Final[tuple[Line, ...]] = (
     *("drop", Instruction(bpf.RETURN, TC_ACT_SHOT)),
 )
 
-# A conditional jump reaches only 255 instructions, so the program has two parts with their own verdicts.
+# A conditional jump can skip at most 255 instructions, so the program has two parts. Each part has its own
+# verdicts.
 PROGRAM: Final = bpf.assemble(
     [
         Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),

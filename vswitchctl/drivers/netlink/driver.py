@@ -159,7 +159,7 @@ class NetlinkDriver:
             return [*early, *work.failures()]
 
     def repair_filters(self, foreign: ForeignDevices) -> Repair:
-        """Give each device the filter that protects the host's IP stack from it. Raises ApplyError."""
+        """Give each device the filter that protects the host's IP stack. Raises ApplyError."""
         with self._lock:
             self.read()
             return self._filters.repair(self._host.contents[ROOT], foreign, self.read)
@@ -171,7 +171,7 @@ class NetlinkDriver:
             return self._filters.report(self._host.contents[ROOT], foreign)
 
     def seal_kernel_ports(self) -> None:
-        """Protect the host from our ports before the kernel datapath is deleted. Raises ApplyError."""
+        """Add filters to our ports before the kernel datapath is deleted. Raises ApplyError."""
         with self._lock:
             self.read()
             self._filters.seal_kernel_ports(self._host.contents[ROOT])

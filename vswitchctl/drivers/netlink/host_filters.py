@@ -34,7 +34,7 @@ class HostFilters:
         self._in_order: tuple[Contents, ForeignDevices] | None = None
 
     def forget(self, index: int) -> bool:
-        """Discard what is cached about a device, and return whether there was anything."""
+        """Discard the cached filters of a device, and return whether the device was in the cache."""
         was_cached = self._cached.pop(index, None) is not None
         if was_cached:
             self._in_order = None
@@ -46,10 +46,11 @@ class HostFilters:
         self._in_order = None
 
     def prepare(self, filters: Mapping[int, HostFilter]) -> None:
-        """Give devices their filters before they are set up, or leave a bridge. Raises ApplyError.
+        """Add filters to devices before the devices are set up or leave a bridge. Raises ApplyError.
 
-        The keys of `filters` are device indexes. A filter that drops every frame is kept, because the device
-        is not in its new bridge yet. If the kernel refuses a filter, the next `repair` reports the error.
+        The keys of `filters` are device indexes. If a device already has the filter that drops every frame,
+        that filter stays, because the device is not in its new bridge yet. If the kernel refuses a filter,
+        the next `repair` reports the error.
         """
         self._set(
             {
@@ -75,8 +76,8 @@ class HostFilters:
     def repair(self, root: Contents, foreign: ForeignDevices, take_events: Callable[[], object]) -> Repair:
         """Give every device the filter that it needs, and delete unneeded filters. Raises ApplyError.
 
-        The function `take_events` consumes the kernel's events. It is called between the changes and reading
-        the devices back, so that the events of our own changes do not cause another reconcile pass.
+        The function `take_events` consumes the kernel's events. It is called after the changes and before the
+        devices are read again, so that our own changes do not cause another reconcile pass.
         """
         if self._in_order is not None and self._in_order[0] is root and self._in_order[1] == foreign:
             return Repair()

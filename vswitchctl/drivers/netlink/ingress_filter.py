@@ -108,7 +108,8 @@ def delete_filter(index: int) -> bytes:
 
 def read_filters(channel: Channel, index: int) -> IngressFilters:
     """Read the ingress filters of a device from the kernel. Raises ApplyError."""
-    # The kernel lists filters in the order in which they run. An entry with the handle 0 is only a heading.
+    # The kernel lists filters in the order in which they run. An entry with the handle 0 is a header for the
+    # entries after it, and is not a filter.
     filters = [body for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
     kinds = [_KINDS.get(_our_program(body)) for body in filters]
     ours = next(filter(None, kinds), None)

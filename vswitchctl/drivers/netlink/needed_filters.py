@@ -31,9 +31,9 @@ class Need(NamedTuple):
 def needed_filters(
     root: Contents, foreign: ForeignDevices, has_filter: Callable[[int], bool]
 ) -> Iterator[Need]:
-    """Yield the need of each device in the root namespace that has our filter or may get it.
+    """Yield a `Need` for each device in the root namespace that has our filter or may get it.
 
-    The function `has_filter` returns whether the device with an index has our filter now.
+    The function `has_filter` receives a device index, and returns whether that device has our filter now.
     """
     for link in root.by_index.values():
         owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
@@ -99,7 +99,8 @@ def _tap_need(root: Contents, link: Link, foreign: ForeignDevices, has_filter: C
     owner, bridge = link.marked, _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
         return Need(link, owner, None)
-    # When libvirtd starts, it may put a TAP device back into a Linux bridge. The TAP keeps its group then.
+    # When libvirtd starts, it may put a TAP device back into a Linux bridge. The TAP device then stays in the
+    # device group PLUGGED.
     if owner is not None and (bridge is None or link.group == PLUGGED):
         return Need(link, owner, HostFilter.ALL)
     bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)

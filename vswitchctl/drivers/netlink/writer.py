@@ -195,7 +195,7 @@ class Writer(Work):
         """Give devices of the root namespace their filters. A new device is still down at this point."""
         by_index = {}
         for name, kind in filters.items():
-            with suppress(OSError):  # the device is gone again, which the next request for it reports
+            with suppress(OSError):  # If the device is gone, the next request for it reports that.
                 by_index[self.host.channels[ROOT].index(name)] = kind
         self.filters.prepare(by_index)
 

@@ -234,7 +234,7 @@ class RemoteSwitches(Watcher):
         return next((one.loop for one in self._each() if bridge in one.switch.sessions), None)
 
     def loops(self) -> list[Loop]:
-        """Return the loops of all switches."""
+        """Return the reconcile loops of all remote switches."""
         return [remote.loop for remote in self._each()]
 
     @contextmanager

@@ -141,7 +141,7 @@ class _OccupiedAddresses:
         }
 
     def issues(self, network: str, addresses: Range, path: Path) -> Iterator[Issue]:
-        """Check that no endpoint or next hop has one of the addresses, and that hosts may have them."""
+        """Check that the addresses are valid host addresses, and that no endpoint or next hop uses them."""
         numbers = range(addresses.first, addresses.last + 1)
         endpoints, edges = self._endpoints[network], self._edges[network]
         for number in filter(endpoints.__contains__, numbers):
@@ -289,7 +289,8 @@ def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
             continue
         first, last = forward.ports
         others = taken.setdefault((address, forward.protocol), [])
-        # The ranges in `others` are sorted and disjoint, so only the last one that starts early can overlap.
+        # The ranges in `others` are sorted and disjoint, so it is enough to check the last range that starts
+        # at or before `last`.
         position = bisect_right(others, last, key=itemgetter(0))
         clash = others[position - 1] if position else None
         if clash is not None and first <= clash[1]:
@@ -305,7 +306,7 @@ def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
 def _receivers(
     subject: Subject, router: Router, forward: Forward, path: Path, valid_targets: set[str]
 ) -> Iterator[Issue]:
-    """Check the targets of a forward. `valid_targets` collects the endpoints that need no second check."""
+    """Check the targets of a port forward. `valid_targets` collects the endpoints that passed the check."""
     first, last = forward.ports
     for at, text in enumerate(forward.to):
         if text in valid_targets:

@@ -45,7 +45,8 @@ def defaults_error(*uses: tuple[Mapping[str, Any], int]) -> tuple[str, str] | No
     for defaults, receivers in uses:
         for key, value in defaults.items():
             text = value if isinstance(value, str) else json.dumps(value, default=str)
-            # An attribute may be a list in a text, or JSON. A comma, colon or bracket starts a further value.
+            # An attribute's text may contain a list or JSON. Each comma, colon or bracket counts as another
+            # value.
             values += receivers * (1 + sum(map(text.count, ",:[")))
             size += receivers * (text_bytes(key) + text_bytes(text))
     remedy = "remove the defaults, and set the attributes only on the nodes and edges that need them"

@@ -17,7 +17,7 @@ _ODD_SPACE = re.compile(f"[{ODD_SPACES}]")
 
 
 def parse_events(text: str) -> Iterator[yaml.Event]:
-    """The events of a text, in which a no-break space counts as a space where YAML needs one."""
+    """Yield the YAML events of a text. A no-break space counts as a space where YAML needs a space."""
     if not _ODD_SPACE.search(text):
         yield from yaml.parse(text, Loader=_EVENTS)
         return
@@ -28,7 +28,7 @@ def parse_events(text: str) -> Iterator[yaml.Event]:
 
 
 def _as_typed(value: str, typed: str) -> str:
-    """A scalar's value with the spaces as typed."""
+    """Return a scalar's value with its original space characters restored."""
     if not _ODD_SPACE.search(typed):
         return value
     characters, at = [], 0

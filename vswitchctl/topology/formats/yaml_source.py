@@ -133,7 +133,7 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
-        self.anchor_depth = 0  # `open_anchors` cannot tell this, because nested anchors may share a name.
+        self.anchor_depth = 0  # Nested anchors may share a name, so `open_anchors` cannot give the depth.
         self.count = 0
         self.anchored_bytes = 0  # Only the text inside anchors is measured, because only it can be repeated.
         self.repeated_bytes = 0
@@ -167,7 +167,7 @@ class _Composer:
             self._stop("a second document starts here", "one file holds one topology; split it at the '---'")
 
     def _check_repeated_values(self, _: yaml.Event) -> None:
-        """Refuse too many repeated values. This waits for the end, so that MAX_NODES is reported first."""
+        """Refuse too many repeated values. This check runs last, so that a MAX_NODES error comes first."""
         if self.first_excess is not None:
             message = too_many_repeated("aliases", self.max_repeated_values)
             self.source.error(*self.first_excess, message, "use fewer aliases ('*name')")
