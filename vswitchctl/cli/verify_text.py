@@ -218,7 +218,7 @@ def isolation_line(one: IsolationView) -> str:
 def protections_line(protections: ProtectionsView) -> str:
     """Return the line that says how many devices and services have their protection."""
     good = protections.checked - len(protections.failed)
-    return f"host protection: {good} of {protections.checked} devices and services are in order"
+    return f"host protection: {good} of {protections.checked} devices and services are protected"
 
 
 def probe_summary(probe: ProbeView) -> str:
@@ -235,7 +235,7 @@ def summary(view: VerifyView) -> str:
     if view.differences:
         found = f"{len(view.differences)} differences"
     elif view.protections.failed:
-        found = "the host protection is not in order"
+        found = "host protection is missing or faulty"
     elif proof.beyond:
         found = f"{proof.beyond} could not be followed to other machines"
     else:

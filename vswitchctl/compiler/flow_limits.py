@@ -150,25 +150,26 @@ LAYOUT_LIMITS = (
         MAX_FORWARD_FLOWS,
         _measure_forwards,
         "the port forwards of this topology need {:,} flows on one host",
-        "this forward needs the most. Use fewer targets for port ranges, or give a target a floating IP",
+        "this forward needs the most flows. Use fewer targets for port ranges, or give a target a floating "
+        "IP",
     ),
     Limit(
         MAX_ROUTE_COPIES,
         _measure_route_copies,
-        "the static routes of this topology need {:,} copies on further bridges of one host",
-        "this router needs the most. Summarize its routes, or link its networks to fewer bridges",
+        "the static routes of this topology need {:,} copies on the bridges of one host",
+        "this router needs the most copies. Summarize its routes, or link its networks to fewer bridges",
     ),
     Limit(
         MAX_NETWORK_COPIES,
         _measure_network_copies,
-        "the networks of this topology need {:,} copies on further bridges of one host",
+        "the networks of this topology need {:,} copies on the bridges of one host",
         "one bridge can carry all networks. Use fewer bridges, or split the topology",
     ),
     Limit(
         MAX_ALLOWED_PAIRS,
         _measure_allowed_pairs,
         "the 'allowed' MAC addresses of this topology form {:,} pairs with the addresses of their interfaces",
-        "this interface has the most. Allow fewer MAC addresses, or set 'port_security: false' instead",
+        "this interface has the most pairs. Allow fewer MAC addresses, or set 'port_security: false' instead",
     ),
 )
 """These limits can be measured before the topology is validated."""
@@ -178,7 +179,8 @@ POLICY_LIMITS = (
         MAX_ACL_FLOWS,
         _measure_acls,
         "the ACLs of this topology need {:,} flows on one host",
-        "this ACL needs the most. Let more interfaces name the same list of ACLs, or use subnets in rules",
+        "this ACL needs the most flows. Let more interfaces name the same list of ACLs, or use subnets in "
+        "rules",
     ),
 )
 """These limits can be measured only in a valid topology."""

@@ -186,7 +186,7 @@ class Claims:
                 self._report_unused_lock(lock.host, subject, rows[0])
 
     def _report_unused_lock(self, host: str, subject: str, row: Member) -> None:
-        reason = f"it keeps an unused lock on '{subject}', so host '{row.host}' cannot protect the NIC"
+        reason = f"that host keeps an unused lock on '{subject}', so host '{row.host}' cannot protect the NIC"
         self._refuse(row._replace(host=host), reason, temporary=True)
 
     def _refuse(self, row: Member, reason: str, temporary: bool = False) -> None:

@@ -87,7 +87,7 @@ class RefusedClaim(NamedTuple):
     def remedy(self) -> str:
         """Return what the operator should do."""
         return (
-            f"unless the VM is moving, check its copy and the daemon on host '{self.host}'. "
+            f"if the VM is not migrating, check whether host '{self.host}' runs a copy of the VM. "
             "If that host has no such VM, its certificate may be stolen"
         )
 

@@ -79,7 +79,9 @@ class IsolationView(View):
     pairs: int = Field(0, description="of them, pairs of endpoints of the two that were tried")
     lost: int = Field(0, description="packets of the tenant that go to machines which cannot be asked")
     counterexample: CounterexampleView | None = None
-    exposed: int = Field(0, description="The number of missing protections that leave the claim unproven.")
+    exposed: int = Field(
+        0, description="The number of missing protections. Each one leaves isolation unproven."
+    )
 
 
 class ProtectionView(OnHost):

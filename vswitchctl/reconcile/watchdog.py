@@ -27,8 +27,8 @@ HANG_TIMEOUT: Final = scaled(40.0)
 CHECK_INTERVAL: Final = 1.0
 
 REMEDY: Final = (
-    "see in the daemon's log where it hangs, then restart the daemon: 'systemctl restart vswitchctl', or "
-    "'vswitchctl down' and 'vswitchctl up'"
+    "find the stack of the hanging thread in the daemon's log, then restart the daemon: 'systemctl restart "
+    "vswitchctl', or 'vswitchctl down' and 'vswitchctl up'"
 )
 
 

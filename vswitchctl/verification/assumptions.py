@@ -42,7 +42,7 @@ def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> It
             yield AssumptionView(kind="host-in-network", entities=(view.entity,), text=text)
     nics = sorted({view.entity for view in assumed if view.kind == "nic"})
     if nics:
-        text = f"These NICs send nothing between the start of their VM and their connection: {_names(nics)}."
+        text = f"These NICs send nothing until the daemon has connected them: {_names(nics)}."
         yield AssumptionView(kind="late-protection", entities=tuple(nics), text=text)
 
 
@@ -56,8 +56,7 @@ def _of_paths(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
     places = placement(topology)
     yield (
         "underlay",
-        "Tunnels are not authenticated, so only trusted systems can send packets to the underlay addresses "
-        "of these hosts: {}.",
+        "Tunnels are not authenticated. Only trusted systems can reach the underlay of these hosts: {}.",
         [f"hosts/{name}" for name in topology.hosts] if any(tunnel_ends(topology)) else [],
     )
     yield (
