@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
+import threading
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -89,6 +92,22 @@ def test_queues_altered_by_hand_are_drift_and_set_right(
     assert driver.apply([change(KEY, SHAPED, found)]) == []
     assert driver.read_until(lambda it: it.owned.ports[KEY] == SHAPED)
     assert len(ovs.vsctl("--columns=_uuid", "--no-headings", "list", "QoS").split()) == 2
+
+
+def test_lost_queues_come_back_even_if_the_switch_is_slow_to_see_the_cleared_qos(
+    ovs: Ovs, driver: WatchedDriver, host_ns: HostNamespace
+) -> None:
+    host_ns.run("tc", "qdisc", "delete", "dev", "p1", "root")
+    vswitchd = ovs.pid("ovs-vswitchd")
+    os.kill(vswitchd, signal.SIGSTOP)
+    resume = threading.Timer(1.0, os.kill, [vswitchd, signal.SIGCONT])
+    resume.start()
+    ovs.vsctl("--no-wait", "clear", "Port", "p1", "qos")
+    found = driver.read_until(lambda it: it.owned.ports[KEY] != SHAPED).owned.ports[KEY]
+    assert driver.apply([change(KEY, SHAPED, found)]) == []
+    resume.join()
+    assert driver.wait_applied(WAIT)
+    assert any("15Mbit" in text for text in classes(host_ns))
 
 
 @pytest.mark.parametrize("removed", [False, True])

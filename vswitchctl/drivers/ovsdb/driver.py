@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.changes import ChangeWriter, in_order
 from vswitchctl.drivers.ovsdb.ofports import Numbering
-from vswitchctl.drivers.ovsdb.port_qos import holds_queues
+from vswitchctl.drivers.ovsdb.port_qos import NO_QOS, holds_queues
 from vswitchctl.drivers.ovsdb.queues import read_queues
 from vswitchctl.drivers.ovsdb.rows import RowReader, Snapshot, of_topologies
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionResult
@@ -257,8 +257,15 @@ class OvsdbDriver:
 
 
 def _may_leave_queues(change: Change) -> bool:
-    """Whether a port that needs no queues may have some: it had some, or has drifted."""
+    """Return whether Open vSwitch has to delete the queues of a port's device before this change.
+
+    That is the case if the port needs no queues but may have some. It is also the case if the port's QoS was
+    cleared by hand, as `doctor` advises for lost queues. ovs-vswitchd must see the port without a QoS, or it
+    does not create the qdisc again.
+    """
     observed, wanted = change.observed, change.desired
+    if observed is not None and NO_QOS in observed.drift:
+        return True
     changed = observed is not None and (observed.queues is not None or observed.drift)
     return changed and (wanted is None or wanted.queues is None)
 

@@ -19,6 +19,9 @@ when it opens the port."""
 SHAPED: Final = "linux-htb"
 """QoS.type of a port with queues: tc-htb(8), with class 1:N+1 for queue N."""
 
+NO_QOS: Final = "no qos"
+"""The drift of a port whose QoS was cleared."""
+
 MAX_RATE, MIN_RATE = "max-rate", "min-rate"
 
 
@@ -77,7 +80,7 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
         if qos is not None and mark(qos) is not None:
             yield "qos set"
     elif qos is None:
-        yield "no qos"
+        yield NO_QOS
     elif mark(qos) is None or qos.type == KEEP_TC:  # a bridge's, which may have the same owner as its port
         return
     elif mark(qos) != owner:
