@@ -425,12 +425,12 @@ def test_tc_settings_of_an_uplink_survive(uplink: str, stack: Stack, tmp_path: P
     crash_and_return(stack, "ovs-vswitchd")
     until(lambda: not stack.call("plan", str(file)).returncode, "nothing is to do")
     until(lambda: stack.in_sync("kept"), "everything is back")
-    assert (qdiscs(uplink), qdiscs(inside)) == ({"tbf"}, {"tbf"})
+    assert (qdiscs(uplink), qdiscs(inside)) == ({"tbf"}, {"tbf", "clsact"})  # clsact protects the host
     theirs = ("--", "set", "port", inside, "qos=@q", "--", "--id=@q", "create", "qos", "type=linux-htb")
     stack.vsctl(*theirs)
     until(lambda: f"qos {inside}" in stack.json("plan", str(file))["foreign"], "it is reported")
     assert stack.in_sync("kept")
-    assert qdiscs(inside) == {"htb"}
+    assert qdiscs(inside) == {"htb", "clsact"}
     stack.cli("destroy", "kept", "--yes")
     assert qdiscs(uplink) == {"tbf"}
     assert stack.vsctl("--bare", "--columns=type", "list", "QoS") == "linux-htb", "none of ours is left"
