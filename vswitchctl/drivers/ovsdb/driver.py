@@ -135,6 +135,8 @@ class OvsdbDriver:
             for change in holding:
                 if change.key.name in there and holds_queues(there[change.key.name][0]):
                     there[change.key.name][0].qos = []
+            # The library skips the increment in a transaction that changes nothing else (ovs/db/idl.py).
+            transaction.add_op({"op": "comment", "comment": "vswitchctl: delete the queues of ports"})
             next(iter(self._database.idl.tables["Open_vSwitch"].rows.values())).increment("next_cfg")
 
         outcome = self._database.transact(build)
