@@ -16,6 +16,7 @@ from vswitchctl.api import (
     doctor,
     events,
     flows,
+    health,
     history,
     hosts,
     inventory,
@@ -50,7 +51,7 @@ from vswitchctl.pki.tokens import TokenService
 
 NOUNS = (
     *(map, verify, topology_text, nodes, topologies, history, operations, hosts, flows, acls, inventory),
-    *(policy, vms, migrations, trace, connections, doctor, events, metrics, tokens),
+    *(policy, vms, migrations, trace, connections, health, doctor, events, metrics, tokens),
 )
 """In the order of the OpenAPI document. `verify` before `topologies`, which would match its path."""
 

@@ -38,6 +38,7 @@ TAGS: Final = {
     "meters": "Limits and queues, and what they counted.",
     "events": "What happens.",
     "metrics": "Metrics for Prometheus, and the busiest ports, rules, tenants and bridges.",
+    "health": "Whether the parts of the network work, and the status of the whole site.",
     "doctor": "What would keep a host's networks from working.",
     "tokens": "API tokens, for calls by TCP.",
 }

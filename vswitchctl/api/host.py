@@ -6,14 +6,16 @@ import logging
 from collections.abc import Callable, Sequence
 
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.doctor.health import findings as health_findings
 from vswitchctl.doctor.protections import findings as protection_findings
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.flows.answer import FlowService
+from vswitchctl.health.assemble import create_monitor
+from vswitchctl.health.observer import HealthSources
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.inventory.bpdus import findings as bpdu_findings
 from vswitchctl.inventory.duplicate_macs import findings
-from vswitchctl.inventory.exhausted_ports import findings as nat_findings
 from vswitchctl.inventory.loops import findings as loop_findings
 from vswitchctl.inventory.ports import ObservedService
 from vswitchctl.inventory.protections import ProtectionService
@@ -28,6 +30,7 @@ from vswitchctl.planning.node_check import NodeCheck
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.writer import TopologyWriter
 from vswitchctl.reconcile.loop import Loop
+from vswitchctl.settings import Settings
 from vswitchctl.telemetry.acl_log import AclLog
 from vswitchctl.telemetry.collector import Collector
 from vswitchctl.telemetry.instruments import Instruments
@@ -61,6 +64,7 @@ class Host:
         hand_over: Callable[[str, str, str], None] = lambda *_: None,
         aborted: Callable[[str], None] = lambda _: None,
         process_problems: Callable[[], tuple[str, ...]] = tuple,
+        settings: Callable[[], Settings] = Settings,
     ) -> None:
         """here: the intent of this host alone, for requests about it; `store` would first load the rest.
 
@@ -81,20 +85,25 @@ class Host:
         self.migration = MigrationStarter(host, here.read, self.vms.libvirt, store, peers, hand_over, aborted)
         self.flows = FlowService(here, loop)
         self.appctl = appctl
-        self.traces = TraceService(self.flows, loop, appctl, peers, store.read)
-        self.live_drops = LiveService(self.flows, loop, appctl)
         self.switch_state = SwitchStateService(self.flows, loop, appctl)
+        sources = HealthSources(settings, loop, appctl, self.switch_state)
+        self.health = create_monitor(sources, here.read, process_problems)
+        self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
+        self.live_drops = LiveService(self.flows, loop, appctl)
         self.outgoing = ConnectionSender(here.read, loop, appctl)
         self.counters = CounterService(self.flows, loop)
+        instruments = instruments or Instruments()
         self.collector = Collector(
-            self.counters, loop, store, running.running, log.journal, instruments or Instruments()
+            self.counters, loop, store, running.running, log.journal, instruments, self.health.views
         )
         self.protections = ProtectionService(here.read, loop)
-        self.verification = VerifyService(self.flows, loop, appctl, peers, store.read, self.protections.views)
+        self.verification = VerifyService(
+            self.flows, loop, appctl, peers, store.read, self.protections.views, self.health.views
+        )
 
     def doctor(self) -> tuple[FindingView, ...]:
         """Diagnose this host; a check that could not run is a finding, too."""
-        found = self._doctor()
+        found = (*health_findings(self.health.views()), *self._doctor())
         if self._loop_lock.hang() is not None:  # The remaining checks use the drivers of the loop.
             return found
         try:
@@ -102,7 +111,7 @@ class Host:
             found = (*found, *self.vms.findings())
             seen = self.switch_state.mac_faults()
             named = findings(seen.duplicates, found)
-            outside = *loop_findings(seen.loops), *bpdu_findings(seen.bpdus), *nat_findings(seen.exhausted)
+            outside = *loop_findings(seen.loops), *bpdu_findings(seen.bpdus)
             return (*found, *named, *outside)
         except RetryableError as error:  # the other findings report its cause
             LOG.debug("virtual machines and MAC addresses were not looked at: %s", error)

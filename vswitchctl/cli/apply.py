@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.document import plan_file
@@ -59,6 +60,9 @@ def apply(
             document, name=plan.topology, expected_generation=plan.generation, confirm=within
         )
         finish(client, operation, timeout if wait else None, json, plan)
+        if wait:
+            sys.stdout.flush()  # The faults are the last lines, also if both streams go to one file.
+            print_faults(client, plan.topology)
         if within is not None:
             ask_to_confirm(client, operation, json)
 

@@ -18,6 +18,7 @@ FILES: Final = {
     "up": "daemon",
     "restart": "daemon",
     "down": "daemon",
+    "status": "status",
     "validate": "validate",
     "plan": "plan",
     "apply": "apply",

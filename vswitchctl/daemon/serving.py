@@ -68,7 +68,7 @@ def serve_api(core: Core, mark: Mark, listening: Listening, stack: ExitStack) ->
     )
     host = Host(
         *(settings.host, whole, loop, apps, log, appctl, instruments, doctor, store, peers),
-        *(mover.send, mover.aborted, _problems(settings, restart_events, stack)),
+        *(mover.send, mover.aborted, _problems(settings, restart_events, stack), lambda: place.settings),
     )
     mark.also = (mover.wake, membership.wake)
     for one in (

@@ -32,10 +32,14 @@ AREAS = (processes.findings, switch.findings, database.findings, files.findings,
          underlay.findings, foreign.findings, libvirt.findings, subnets.findings,
          services.findings)  # fmt: skip
 
+HEALTH_AREAS = (bonds.findings, underlay.findings, libvirt.findings, services.findings)
+"""A running daemon takes these results from its health monitor. Without a daemon, doctor checks itself."""
 
-def findings(facts: HostFacts) -> tuple[FindingView, ...]:
-    """Everything that was looked at, area by area. The same facts give the same findings."""
-    return (*_daemon(facts), *(finding for area in AREAS for finding in area(facts)))
+
+def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView, ...]:
+    """Return the results of all checks. Set `has_health` if the caller adds those of the health monitor."""
+    areas = [area for area in AREAS if not (has_health and area in HEALTH_AREAS)]
+    return (*_daemon(facts), *(finding for area in areas for finding in area(facts)))
 
 
 def _daemon(facts: HostFacts) -> tuple[FindingView, ...]:

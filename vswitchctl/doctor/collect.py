@@ -110,7 +110,8 @@ class Doctor:
             loop.netlink.qdiscs, self._counts,
             {uri: domains.silent.get(uri, "") for uri in self._settings.libvirts}, domains.domains,
         )  # fmt: skip
-        return *findings(host_facts(self._settings, reads, "")), *self._refused(), *self._full()
+        facts = host_facts(self._settings, reads, "", ping_hosts=False)
+        return *findings(facts, has_health=True), *self._refused(), *self._full()
 
     @property
     def _settings(self) -> Settings:
@@ -221,8 +222,8 @@ def _noting(unknown: dict[str, str], what: str) -> Iterator[None]:
         unknown[what] = str(error)
 
 
-def host_facts(settings: Settings, reads: FactSources, daemon: str) -> HostFacts:
-    """Everything that can be read now."""
+def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_hosts: bool = True) -> HostFacts:
+    """Return everything that can be read now. With `ping_hosts`, also ping the other ends of the tunnels."""
     unknown: dict[str, str] = {}
     switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
     with Identity(settings.pki_dir).shown():
@@ -241,7 +242,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str) -> HostFacts
         observed = reads.netlink()
         devices, mtus = observed.addressed, _mtus(observed, intent)
     with _noting(unknown, "ways to other hosts"):
-        answers |= echoes(sizes(intent, settings.host))
+        answers |= echoes(sizes(intent, settings.host)) if ping_hosts else {}
     if not switch.unknown:
         with _noting(unknown, "foreign objects"):
             foreign = _foreign(reads, switch)

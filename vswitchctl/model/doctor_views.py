@@ -25,3 +25,6 @@ class FindingView(OnHost):
     topology: str = ""
     entity: str = ""
     source: str | None = Field(None, description="'file:line' of the entity, where known")
+    cause: str = Field(
+        "", description="If the result reports a fault in the health, the cause of that fault."
+    )

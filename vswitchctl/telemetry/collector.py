@@ -12,6 +12,7 @@ from vswitchctl import __version__
 from vswitchctl.drivers.dnsmasq.instance import service_problems
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.events import EventKind
+from vswitchctl.model.health import Health, HealthView, ReadHealth
 from vswitchctl.model.state import parse_owner
 from vswitchctl.pipeline.tables import BY_ID
 from vswitchctl.reconcile.loop import Loop
@@ -26,6 +27,8 @@ from vswitchctl.telemetry.sums import Sums
 
 _Row = tuple[Sequence[str], float]
 
+_HEALTH_VALUES = {Health.OK: 1.0, Health.DEGRADED: 0.5, Health.UNKNOWN: 0.5, Health.DOWN: 0.0}
+
 
 class Collector:
     """Reads each bridge once at most, and not at all if it was read within a second."""
@@ -38,6 +41,7 @@ class Collector:
         operations: Callable[[], int],
         journal: Journal,
         instruments: Instruments,
+        health: ReadHealth = lambda _: (),
     ) -> None:
         """operations: the number of those under way."""
         self._counters = counters
@@ -46,14 +50,17 @@ class Collector:
         self._operations = operations
         self._journal = journal
         self._instruments = instruments
+        self._health = health
         self._sums = Sums()
 
     def collect(self) -> Iterator[Metric]:
         """Raises nothing if a switch or database fails: its metrics are missing, and the gauges say so."""
         last, _ = self._loop.current()
+        health = self._health(())
         counts = self._counters.counts()
         yield _family(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
         yield from self._topologies(last)
+        yield _family(metric_families.HEALTH, _health_rows(health))
         yield from self._bridges(last, counts)
         yield from self._counted(counts)
         yield from self._daemon()
@@ -124,6 +131,16 @@ class Collector:
         yield _family(metric_families.EVENTS, [((kind.value,), counts.get(kind, 0)) for kind in kinds])
         yield _single(metric_families.EVENTS_LOST, self._journal.lost)
         yield _single(metric_families.FOLLOWERS, self._journal.followers)
+
+
+def _health_rows(views: Iterable[HealthView]) -> list[_Row]:
+    """Return a row for each part that is in use and can be observed."""
+    values = {
+        (view.kind, view.topology, view.entity, view.name): _HEALTH_VALUES[view.health]
+        for view in views
+        if view.health in _HEALTH_VALUES
+    }
+    return sorted(values.items())
 
 
 def _members(last: Pass) -> list[_Row]:

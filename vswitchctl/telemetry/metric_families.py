@@ -42,6 +42,12 @@ BUILD_INFO = Family("vswitchctl_build_info", "gauge", ("version", "python"), "1,
 TOPOLOGY_IN_SYNC = Family(
     "vswitchctl_topology_in_sync", "gauge", ("topology",), "1 where the last pass read it back as declared"
 )
+HEALTH = Family(
+    "vswitchctl_health",
+    "gauge",
+    ("kind", "topology", "entity", "name"),
+    "1 if the part works, 0 if it is down, and 0.5 if it is degraded or its health is unknown",
+)
 PORTS = (
     *_ports("packets", "Packets that came into the switch by the port", "Packets that left by it"),
     *_ports("bytes", "Bytes that came into the switch by the port", "Bytes that left by it"),
@@ -176,8 +182,8 @@ REQUESTS = Family(
 )
 
 FAMILIES: tuple[Family, ...] = (
-    BUILD_INFO, TOPOLOGY_IN_SYNC, *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP, DHCP_UP,
-    UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,
+    BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
+    DHCP_UP, UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,
     RULE_DROPS, TENANT_RX_PACKETS, TENANT_TX_PACKETS, TENANT_RX_BYTES, TENANT_TX_BYTES, TENANT_DROPS,
     NAT_PACKETS, NAT_BYTES, NAT_DROPS,
     PASS_SECONDS, PASSES, HANGING, FLOW_MODS, SWITCH_READS, DIRTY_BRIDGES, OPERATIONS, PACKET_QUEUE,

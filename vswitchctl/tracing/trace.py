@@ -13,6 +13,7 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.names import HostNames
 from vswitchctl.flows.packet_fields import Headers, headers_of, protocol_word
+from vswitchctl.model.health import ReadHealth
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.trace import TraceRequest, TraceView, Way
@@ -48,6 +49,7 @@ class TraceService:
         appctl: Appctl,
         peers: Peers | None = None,
         whole: Callable[[], Intent] = dict,
+        health: ReadHealth = lambda _: (),
     ) -> None:
         """peers: daemons of other hosts. whole: every topology, also those with no part on this host."""
         self._flows = flows
@@ -55,6 +57,7 @@ class TraceService:
         self._appctl = appctl
         self._peers = peers
         self._whole = whole
+        self._health = health
 
     def trace(self, request: TraceRequest) -> TraceView:
         """Path and verdict of the packet, and of its reply. Raises NotFound, UserError, Unreachable."""

@@ -12,6 +12,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.names import HostNames
 from vswitchctl.inventory.views import topology_view
+from vswitchctl.model.health import ReadHealth
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.verify import (
@@ -84,6 +85,7 @@ class VerifyService:
         peers: Peers | None = None,
         whole: Callable[[], Intent] = dict,
         protections: Callable[[], tuple[ProtectionView, ...]] = tuple,
+        health: ReadHealth = lambda _: (),
     ) -> None:
         """Create the service.
 
@@ -96,6 +98,7 @@ class VerifyService:
         self._peers = peers
         self._whole = whole
         self._protections = protections
+        self._health = health
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result. Raises NotFound, Unreachable."""

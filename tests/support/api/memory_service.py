@@ -31,6 +31,7 @@ from vswitchctl.model.connection_views import (
     QueueView,
 )
 from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.health import HealthView
 from vswitchctl.model.intent import Generation, GenerationKind, Intent, PolicyChange, Unconfirmed
 from vswitchctl.model.intent import Stored as StoredIntent
 from vswitchctl.model.migrations import MigrationView
@@ -174,6 +175,7 @@ class MemoryService(DeclaredService):
         self.connection_views: tuple[ConnectionView, ...] = ()
         self.meter_views: tuple[MeterView, ...] = ()
         self.queue_views: tuple[QueueView, ...] = ()
+        self.health_views: tuple[HealthView, ...] = ()
         self.findings: tuple[FindingView, ...] = ()
         self.asked: list[object] = []
         self.log_lines: tuple[AclLogLine, ...] = ()
@@ -206,6 +208,7 @@ class MemoryService(DeclaredService):
             get=self.operation, wait=self.wait_operation, is_here_alone=lambda _: False
         )
         self.node_check = Capability(check=lambda *_: None)
+        self.health = Capability(views=lambda kinds=(): self.health_views)
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(migrations=lambda: self.migration_views)

@@ -29,6 +29,7 @@ from vswitchctl.model.views import (
 
 if TYPE_CHECKING:
     from vswitchctl.model.events import EventView
+    from vswitchctl.model.health import HealthView
     from vswitchctl.model.intent import PolicyChange
     from vswitchctl.model.node_change import NodeDocument
     from vswitchctl.model.noun_views import GenerationView
@@ -213,6 +214,12 @@ class Client(Transport):
 
     def hosts(self) -> tuple[HostView, ...]:
         return self.list("/hosts", HostView)
+
+    def faults(self) -> tuple[HealthView, ...]:
+        """Return the parts of the network that do not work."""
+        from vswitchctl.model.health import HealthView
+
+        return self.list("/health", HealthView, faults="true")
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result."""

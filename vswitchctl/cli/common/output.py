@@ -31,6 +31,10 @@ STATUS_STYLES = {
     "bypasses": "yellow",
     "failed": "red",
     "stale": "magenta",
+    "ok": "green",
+    "degraded": "yellow",
+    "down": "red",
+    "unknown": "magenta",
 }
 
 

@@ -133,6 +133,11 @@ class PlainClient:
         if state == "running" and time.monotonic() < deadline:
             raise self._typed.gone()
 
+    def faults(self) -> Any:
+        """See `Client.faults`."""
+        content = self._send("GET", "/health", query={"faults": "true"})
+        return self._typed.faults() if content is None else json.loads(content, object_hook=Answer)
+
     def _operation(self, content: bytes) -> Any:
         found = _answer(content, OPERATION)
         if found is not None:

@@ -26,8 +26,9 @@ _BEGINNING, _END = b'{"id":0,"result":"', b'","error":null}'
 class Unixctl:
     """Client with a new connection for each call, since ovs-vswitchd may have been restarted. Thread-safe."""
 
-    def __init__(self, rundir: Path | Callable[[], Path]) -> None:
+    def __init__(self, rundir: Path | Callable[[], Path], timeout: float = ANSWER_SECONDS) -> None:
         self._where = rundir
+        self._timeout = timeout
 
     @property
     def _rundir(self) -> Path:
@@ -49,7 +50,7 @@ class Unixctl:
         answer = bytearray()
         try:
             with socket.socket(socket.AF_UNIX) as stream:
-                stream.settimeout(ANSWER_SECONDS)
+                stream.settimeout(self._timeout)
                 stream.connect(str(self._socket()))
                 stream.sendall(request)
                 while not answer.endswith(_END) and (piece := stream.recv(PIECE_BYTES)):
@@ -73,7 +74,7 @@ class Unixctl:
         remote = f"unix:{self._socket()}"
         requests = [(command, list(arguments)) for command, *arguments in commands]
         try:
-            answers = calls(remote, requests, ANSWER_SECONDS)
+            answers = calls(remote, requests, self._timeout)
         except CallFailed as error:
             raise self._unreachable(str(error)) from error
         return [

@@ -1,0 +1,141 @@
+"""Injects a fault into a lab, and checks that every command tells the truth about it."""
+
+import json
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from tests.support.api.rest import rest
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
+from vswitchctl.lab.lab import API_SOCKET
+from vswitchctl.time_scale import scaled
+
+REPORT_TIMEOUT = scaled(10.0)
+"""status, doctor and the metrics must each report a fault this many seconds after it began."""
+
+ASKED_HOST = "hv1"
+
+
+@dataclass(frozen=True)
+class BrokenPath:
+    """A path that a fault breaks, as the arguments of `trace` and of `verify`."""
+
+    trace: tuple[str, ...]
+    verify: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Fault:
+    """One row of the table of faults.
+
+    `works` sends real packets, and returns whether the service that the fault affects works. `breaks` is
+    False if that service survives the fault. `kind` is the kind of the faulty part, and `host` is a host
+    that observes it. Each of `words` must be in the reason. `paths` are the paths that the fault breaks, and
+    `working_paths` are paths that must still be reported as working.
+    """
+
+    name: str
+    inject: Callable[[Lab], object]
+    repair: Callable[[Lab], object]
+    works: Callable[[Lab], bool]
+    kind: str
+    host: str
+    words: tuple[str, ...]
+    breaks: bool = True
+    paths: tuple[BrokenPath, ...] = ()
+    working_paths: tuple[BrokenPath, ...] = ()
+
+    def __str__(self):
+        return self.name
+
+
+def check_fault(lab, fault):
+    """Check the reports before the fault, during the fault, and after the repair."""
+    _wait_until_all_is_well(lab, fault, "before the fault")
+    try:
+        fault.inject(lab)
+        _check_reports(lab, fault, time.monotonic())
+        assert fault.works(lab) != fault.breaks, "the packets contradict the table"
+        for path in fault.paths:
+            _check_path(lab, path, works=False)
+        for path in fault.working_paths:
+            _check_path(lab, path, works=True)
+    finally:
+        fault.repair(lab)
+    _wait_until_all_is_well(lab, fault, "after the repair")
+
+
+def read_status(lab, host=ASKED_HOST):
+    """Return the output of `status --json`, after checking that the exit code agrees with it."""
+    result = lab.on(host, "vswitchctl", "status", "--json")
+    status = json.loads(result.stdout)
+    assert result.returncode == (0 if status["healthy"] else 1), result
+    return status
+
+
+def _check_reports(lab, fault, began):
+    def metrics_report_it():
+        return [sample for sample in _faulty_samples(lab, fault.host) if sample.labels["kind"] == fault.kind]
+
+    def doctor_reports_it():
+        return [finding for finding in _doctor_faults(lab) if _has_words(finding["found"], fault)]
+
+    problems = []
+
+    def status_reports_it():
+        problems[:] = read_status(lab)["problems"]
+        return [problem["kind"] for problem in problems] == [fault.kind] and _has_words(
+            problems[0]["reason"], fault
+        )
+
+    waiting = [status_reports_it, metrics_report_it, doctor_reports_it]
+    while waiting:
+        check = waiting[0]
+        if check():
+            waiting.pop(0)
+        seconds = time.monotonic() - began
+        assert seconds < REPORT_TIMEOUT, f"{check.__name__} failed for {seconds:.1f} s; status has {problems}"
+    assert problems[0]["remedy"], problems
+    print(f"{fault.name}: status, doctor and the metrics reported it within {seconds:.1f} s")
+
+
+def _has_words(text, fault):
+    return all(word in text for word in fault.words)
+
+
+def _doctor_faults(lab):
+    findings = json.loads(lab.on(ASKED_HOST, "vswitchctl", "doctor", "--json").stdout)
+    return [finding for finding in findings if finding["level"] != "ok"]
+
+
+def _faulty_samples(lab, host):
+    with rest(lab.machine(host).path(API_SOCKET)) as http:
+        text = http.get("http://vswitchctl/metrics").raise_for_status().text
+    (family,) = (
+        family for family in text_string_to_metric_families(text) if family.name == "vswitchctl_health"
+    )
+    return [sample for sample in family.samples if sample.value != 1]
+
+
+def _check_path(lab, path, works):
+    for command, arguments in (("trace", path.trace), ("verify", path.verify)):
+        result = lab.on(ASKED_HOST, "vswitchctl", command, *arguments)
+        assert result.returncode == (0 if works else 1), (
+            f"{command} {arguments}\n{result.stdout}{result.stderr}"
+        )
+
+
+def _wait_until_all_is_well(lab, fault, moment):
+    until(lambda: fault.works(lab), f"the packets pass {moment}")
+    try:
+        until(lambda: read_status(lab)["healthy"], f"status is clear {moment}")
+    except AssertionError as error:
+        error.add_note(lab.output(ASKED_HOST, "vswitchctl", "status"))
+        raise
+    assert not [finding for finding in _doctor_faults(lab) if _has_words(finding["found"], fault)]
+    assert not _faulty_samples(lab, fault.host)
+    for path in fault.paths:
+        _check_path(lab, path, works=True)

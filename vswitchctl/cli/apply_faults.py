@@ -1,0 +1,34 @@
+"""The end of an apply: name the parts that are in sync, but do not work."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from vswitchctl.cli.common.output import print_lines
+from vswitchctl.errors import NotFound, VswitchctlError
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.common.client import Client
+
+MAX_FAULTS: Final = 5
+
+
+def print_faults(client: Client, topology: str) -> None:
+    """Print the faults of a topology and of the hosts on standard error. No fault changes the exit code."""
+    try:
+        faults = [fault for fault in client.faults() if fault.topology in ("", topology)]
+    except NotFound:  # The daemon is of an older release, which does not report the health.
+        return
+    except VswitchctlError as error:
+        print_lines([f"warning: the health of '{topology}' is unknown: {error.message}"], err=True)
+        return
+    causes_of_outages = {fault.cause for fault in faults if fault.health == "down"}
+    root_faults = [fault for fault in faults if causes_of_outages.isdisjoint(fault.explained_by)] or faults
+    reasons = list({fault.cause: fault.reason for fault in reversed(root_faults)}.values())[::-1]
+    if not reasons:
+        return
+    lines = [f"warning: '{topology}' is in sync, but not everything works:"]
+    lines += [f"  {reason}" for reason in reasons[:MAX_FAULTS]]
+    if len(reasons) > MAX_FAULTS:
+        lines.append(f"  There are {len(reasons) - MAX_FAULTS} more faults.")
+    print_lines([*lines, "Show the remedies: vswitchctl status"], err=True)

@@ -1,0 +1,117 @@
+"""status: show on one screen whether everything in the site is all right."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+import typer
+
+from vswitchctl.cli.common import complete, context
+from vswitchctl.cli.common.context import JsonOption
+from vswitchctl.cli.common.output import console, print_json, print_lines, status_text
+from vswitchctl.errors import Unreachable
+
+if TYPE_CHECKING:
+    from vswitchctl.model.status import PartCount, ProblemView, StatusView
+
+MAX_PROBLEMS: Final = 8
+MAX_LISTED: Final = 3
+"""These two limits keep the output on one screen. With --json, nothing is omitted."""
+
+LABELS: Final = {
+    "host": "Hosts",
+    "switch": "Open vSwitch",
+    "libvirt": "libvirt",
+    "uplink": "Uplinks",
+    "bond": "Bonds",
+    "vlan": "VLANs",
+    "tunnel": "Tunnels",
+    "gateway": "Gateways",
+    "next-hop": "Next hops",
+    "nat": "NAT pools",
+    "dhcp": "DHCP services",
+    "address-range": "Address ranges",
+    "vm-interface": "VM interfaces",
+}
+
+
+def status(ctx: typer.Context, host: complete.HostOption = None, json: JsonOption = False) -> None:
+    """Show whether everything in the site works. Problems are grouped by cause, and each has a remedy.
+
+    The exit code is 0 if all is well, and 1 if there is a problem.
+    """
+    view = _read_status(ctx)
+    if json:
+        print_json(view)
+    else:
+        _print_status(view)
+    if not view.healthy:
+        raise typer.Exit(1)
+
+
+def _read_status(ctx: typer.Context) -> StatusView:
+    from vswitchctl.model.status import ProblemView, StatusView
+
+    try:
+        with context.client(ctx) as client:
+            return client.one("GET", "/status", StatusView)
+    except Unreachable as error:
+        problem = ProblemView(
+            cause="daemon", kind="host", severity="unknown", reason=error.message, remedy=error.remedy
+        )
+        return StatusView(healthy=False, problems=(problem,))
+
+
+def _print_status(view: StatusView) -> None:
+    if view.parts:
+        print_lines([*_overview(view), ""])
+    for problem in view.problems[:MAX_PROBLEMS]:
+        _print_problem(problem)
+    print_lines(_closing_lines(view))
+
+
+def _overview(view: StatusView) -> Iterator[str]:
+    rows = [("Topologies", f"{view.topologies_in_sync} of {view.topologies} in sync")]
+    rows += [(LABELS.get(count.kind, count.kind), _count_text(count)) for count in view.parts]
+    width = max(len(label) for label, _ in rows)
+    return (f"{label:{width}}  {text}" for label, text in rows)
+
+
+def _count_text(count: PartCount) -> str:
+    """Return a text such as '2 working, 1 faulty'."""
+    numbers = {word: getattr(count, word) for word in ("working", "faulty", "inactive", "unchecked")}
+    return ", ".join(f"{number} {word}" for word, number in numbers.items() if number)
+
+
+def _print_problem(problem: ProblemView) -> None:
+    from rich.text import Text
+
+    console().print(Text.assemble(status_text(problem.severity), f": {problem.reason}"), soft_wrap=True)
+    place = [f"{'host' if len(problem.hosts) == 1 else 'hosts'} {_some(problem.hosts)}"] * bool(problem.hosts)
+    place += [f"{problem.topology}/{problem.entity}"] * bool(problem.entity)
+    place += [problem.source] if problem.source else []
+    lines = [f"  Where:  {'; '.join(place)}"] if place else []
+    lines += [f"  Also:   {consequence}" for consequence in problem.consequences[:MAX_LISTED]]
+    if len(problem.consequences) > MAX_LISTED:
+        lines.append(f"  Also:   {len(problem.consequences) - MAX_LISTED} more faults have this cause")
+    print_lines([*lines, *([f"  Remedy: {problem.remedy}"] if problem.remedy else []), ""])
+
+
+def _some(names: tuple[str, ...]) -> str:
+    omitted = len(names) - MAX_LISTED
+    return ", ".join(names[:MAX_LISTED]) + (f" and {omitted} more" if omitted > 0 else "")
+
+
+def _closing_lines(view: StatusView) -> Iterator[str]:
+    for reason in list(dict.fromkeys(part.reason for part in view.unchecked))[:MAX_LISTED]:
+        yield f"Not checked: {reason}"
+    if view.warnings:
+        yield f"'vswitchctl doctor' has {view.warnings} warning{'s' * (view.warnings != 1)}."
+    count = len(view.problems)
+    if count > MAX_PROBLEMS:
+        yield f"There are {count} problems. The first {MAX_PROBLEMS} are shown, and --json lists all of them."
+    elif count:
+        yield "There is 1 problem." if count == 1 else f"There are {count} problems."
+    else:
+        yield "All is well."

@@ -1,0 +1,56 @@
+"""Present the health of the network's parts as results of `doctor`."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from vswitchctl.model.doctor_views import Area, FindingView
+from vswitchctl.model.health import Health, HealthView, PartKind
+
+CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
+    "libvirt": ("libvirt", "libvirt"),
+    "uplink": ("paths", "uplinks"),
+    "bond": ("switch", "bonds"),
+    "vlan": ("paths", "VLANs"),
+    "tunnel": ("paths", "tunnels"),
+    "gateway": ("paths", "gateways"),
+    "next-hop": ("paths", "next hops"),
+    "nat": ("switch", "ports of NAT"),
+    "dhcp": ("daemon", "DHCP and DNS"),
+    "address-range": ("daemon", "address ranges"),
+    "vm-interface": ("libvirt", "interfaces of VMs"),
+}
+"""The area and the name of the check for each kind. Doctor has more detailed checks for the other kinds."""
+
+
+def findings(views: Iterable[HealthView]) -> Iterator[FindingView]:
+    """Return one result for each fault, and one for each kind of part that has no fault."""
+    views_by_kind: dict[PartKind, list[HealthView]] = defaultdict(list)
+    for view in views:
+        views_by_kind[view.kind].append(view)
+    for kind, (area, check) in CHECKS.items():
+        parts = views_by_kind[kind]
+        faults = [part for part in parts if part.is_fault]
+        for fault in faults:
+            yield FindingView(
+                area=area,
+                check=check,
+                level="error" if fault.health is Health.DOWN else "warning",
+                found=fault.reason,
+                remedy=fault.remedy,
+                topology=fault.topology,
+                entity=fault.entity,
+                source=fault.source,
+                cause=fault.cause,
+            )
+        if parts and not faults:
+            yield FindingView(area=area, check=check, level="ok", found=_summary(parts))
+
+
+def _summary(parts: list[HealthView]) -> str:
+    """Return a text such as '3 working, 1 inactive'."""
+    words = {Health.OK: "working", Health.INACTIVE: "inactive", Health.UNCHECKED: "unchecked"}
+    counts = {word: sum(part.health is health for part in parts) for health, word in words.items()}
+    return ", ".join(f"{count} {word}" for word, count in counts.items() if count)

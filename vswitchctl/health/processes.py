@@ -1,0 +1,76 @@
+"""Observe this host's daemon and its Open vSwitch."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Final
+
+from vswitchctl.drivers.ovsdb.place import start_remedy
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.errors import Unreachable
+from vswitchctl.health.observer import HealthSources, HostSnapshot, Observer
+from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.time_scale import scaled
+
+SWITCH_TIMEOUT: Final = scaled(2.5)
+"""ovs-vswitchd counts as stopped if it does not reply within this many seconds."""
+
+
+def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Observer]:
+    """Return the observers. `process_problems` describes the servers of this host that keep failing."""
+    return [
+        Observer(("host",), partial(_observe_host, sources, process_problems)),
+        Observer(("switch",), partial(_observe_switch, sources)),
+    ]
+
+
+def _observe_host(
+    sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HostSnapshot
+) -> Iterator[HealthView]:
+    host = snapshot.host
+    problems = [*process_problems(), *(["its reconcile loop hangs"] if sources.loop.lock.hang() else [])]
+    if not problems:
+        yield HealthView(kind="host", name=host, health=Health.OK)
+        return
+    yield HealthView(
+        kind="host",
+        name=host,
+        health=Health.DEGRADED,
+        reason=f"host {host} has a problem: {'; '.join(problems)}",
+        remedy=f"Show the details: vswitchctl doctor --host {host}",
+        cause=f"processes:{host}",
+        explained_by=(switch_cause(host), host_cause(host)),
+    )
+
+
+def _observe_switch(sources: HealthSources, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    host, settings = snapshot.host, sources.settings()
+    switch = partial(HealthView, kind="switch", name="Open vSwitch", cause=switch_cause(host))
+    start = f"On host {host}, {start_remedy(settings.ovs_remote)}"
+    try:
+        Unixctl(settings.ovs_rundir, SWITCH_TIMEOUT)("version")
+    except Unreachable as error:
+        ports = [key for key in snapshot.last_pass.desired.ovs.ports if _is_local(sources, key.bridge)]
+        yield switch(
+            health=Health.DOWN,
+            reason=f"ovs-vswitchd is stopped on host {host}, so its bridges forward no new traffic"
+            f" ({error.message})",
+            remedy=f"{start}. If the process exists but does not reply, end it first.",
+            ports=tuple(key.name for key in ports),
+            blocks=tuple(Blockage(bridge=key.bridge, port=key.name) for key in ports),
+        )
+        return
+    if sources.loop.ovs.connected:
+        yield switch(health=Health.OK)
+    else:
+        yield switch(
+            health=Health.DEGRADED,
+            reason=f"ovsdb-server does not reply on host {host}. Traffic continues, but no port can change",
+            remedy=start,
+        )
+
+
+def _is_local(sources: HealthSources, bridge: str) -> bool:
+    """Check that the bridge is on this host, and not on a remote switch that this host manages."""
+    return sources.loop.at(bridge) is sources.loop

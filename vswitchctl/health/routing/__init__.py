@@ -1,0 +1,10 @@
+"""Observe gateways, next hops and NAT."""
+
+from __future__ import annotations
+
+from vswitchctl.health.observer import HealthSources, Observer
+
+
+def observers(sources: HealthSources) -> list[Observer]:
+    """Return the observers of this package."""
+    return []

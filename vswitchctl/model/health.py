@@ -1,0 +1,125 @@
+"""The health of the network's parts, as the API and the command line show it.
+
+The sync status says whether a host's configuration matches the topology. The health says whether a part
+works. docs/design/health.md explains how the two are related.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from enum import StrEnum
+from typing import Final, Literal
+
+from pydantic import Field
+
+from vswitchctl.model.views import OnHost, View
+
+
+class Health(StrEnum):
+    """Whether a part works. The values are ordered from the worst to the best.
+
+    down: The part does not work.
+    degraded: The part carries traffic, but has lost redundancy or capacity.
+    unknown: The daemon tried to observe the part, and the observation failed.
+    unchecked: The daemon has no means to observe the part. This is not a fault.
+    ok: The daemon observed that the part works.
+    inactive: The part is not in use, such as the interface of a VM that is shut off. This is not a fault.
+    """
+
+    DOWN = "down"
+    DEGRADED = "degraded"
+    UNKNOWN = "unknown"
+    UNCHECKED = "unchecked"
+    OK = "ok"
+    INACTIVE = "inactive"
+
+
+FAULTS: Final = frozenset({Health.DOWN, Health.DEGRADED, Health.UNKNOWN})
+
+PartKind = Literal[
+    "host",
+    "switch",
+    "libvirt",
+    "uplink",
+    "bond",
+    "vlan",
+    "tunnel",
+    "gateway",
+    "next-hop",
+    "nat",
+    "dhcp",
+    "address-range",
+    "vm-interface",
+]
+
+
+class Blockage(View):
+    """Packets that a fault loses. A packet is lost if it matches every field that is set."""
+
+    bridge: str = Field("", description="The bridge that has `port`.")
+    port: str = Field("", description="Frames that enter or leave the bridge by this port are lost.")
+    network: str = Field("", description="Only frames of this network are lost.")
+    peer: str = Field("", description="Only frames that are exchanged with this other host are lost.")
+    larger_than: int = Field(0, description="Only IP packets with more bytes than this are lost.")
+    next_hop: str = Field("", description="Packets that a router forwards to this IP address are lost.")
+    nat_router: str = Field("", description="New connections through the source NAT of this router are lost.")
+
+
+class HealthView(OnHost):
+    """The health of one part of the network, as observed on one host."""
+
+    owner = "{entity}"
+
+    topology: str = Field("", description="Empty if the part belongs to the host and not to a topology.")
+    entity: str = Field("", description="The entity of the topology that declares the part: 'nodes/rack'.")
+    kind: PartKind
+    name: str = Field(description="The name of the part, such as a device name or an IP address.")
+    health: Health
+    reason: str = Field("", description="What the daemon observed. It is set unless the health is 'ok'.")
+    remedy: str = Field("", description="What to do about a fault.")
+    source: str | None = Field(None, description="The 'file:line' that declares the entity, if it is known.")
+    ports: tuple[str, ...] = Field((), description="The names of the switch ports that belong to the part.")
+    cause: str = Field("", description="Faults with the same cause are one problem, also across hosts.")
+    explained_by: tuple[str, ...] = Field(
+        (), description="Other causes. If one of them is present, this fault is a consequence of it."
+    )
+    blocks: tuple[Blockage, ...] = Field((), description="The packets that the fault loses.")
+
+    @property
+    def is_fault(self) -> bool:
+        return self.health in FAULTS
+
+
+ReadHealth = Callable[[Collection[PartKind]], Sequence[HealthView]]
+"""Returns the health of this host's parts of some kinds, or of all parts if no kind is given."""
+
+
+def worst_health(views: Iterable[HealthView]) -> HealthView | None:
+    """Return the first of the views with the worst health, or None if there are no views."""
+    order = list(Health)
+    return min(views, key=lambda view: order.index(view.health), default=None)
+
+
+def host_cause(host: str) -> str:
+    """Return the cause of all faults that follow from a host that does not reply."""
+    return f"host:{host}"
+
+
+def switch_cause(host: str) -> str:
+    """Return the cause of all faults that follow from a host's stopped Open vSwitch."""
+    return f"switch:{host}"
+
+
+def libvirt_cause(host: str) -> str:
+    """Return the cause of all faults that follow from a host's stopped libvirt daemon."""
+    return f"libvirt:{host}"
+
+
+def uplink_cause(host: str, topology: str, entity: str) -> str:
+    """Return the cause of all faults that follow from an uplink or a bond that carries no traffic."""
+    return f"uplink:{host}:{topology}/{entity}"
+
+
+def vlan_cause(topology: str, network: str) -> str:
+    """Return the cause of all faults that follow from a network that a physical LAN does not carry."""
+    return f"vlan:{topology}/{network}"
