@@ -12,8 +12,8 @@ from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.tracing.entry import Sender
 from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.path import Walk
 from vswitchctl.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.tracing.walk import Walk
 
 ACL, WEB, BRIDGE = (Owner("t", entity) for entity in ("acls/web", "interfaces/web:eth0", "nodes/br"))
 TOPOLOGY = Topology.model_validate(

@@ -16,7 +16,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from vswitchctl.api.host import Host
-from vswitchctl.errors import Forbidden, NotFound, UserError
+from vswitchctl.errors import Forbidden, NotFound, Unreachable, UserError
 from vswitchctl.memo import Latest
 from vswitchctl.model.access import TenantName
 from vswitchctl.model.connection_views import ConnectionQuery, MacQuery
@@ -25,10 +25,16 @@ from vswitchctl.model.noun_views import RouterView
 from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.trace import TraceRequest, TraceView, Way
+from vswitchctl.model.trace import FaultView, TraceRequest, TraceView, Way
 from vswitchctl.model.views import AclLogLine, FlowView, TenantView, TopologyView, View
 from vswitchctl.model.vm_views import VmView
 from vswitchctl.topology.tenants import Own, own
+from vswitchctl.tracing.site_faults import HostDown
+
+HIDDEN_FAULT = FaultView(
+    reason="a shared part of the network has a fault", remedy="Ask an admin to run: vswitchctl status"
+)
+"""A tenant sees this instead of a fault that could reveal the underlay or another tenant."""
 
 OPEN_KINDS = ("nodes/", "links/")
 """Entities that packets of all tenants pass: bridges and the links between them."""
@@ -239,10 +245,23 @@ class TenantScope:
             raise self._unseen("a trace that goes nowhere")
         source = _end(known, request.source)
         to = request.to if _is_address(request.to) else _end(known, request.to)
-        view = self._host.traces.trace(request.model_copy(update={"source": source, "to": to}))
+        try:
+            view = self._host.traces.trace(request.model_copy(update={"source": source, "to": to}))
+        except HostDown as error:
+            raise Unreachable(HIDDEN_FAULT.reason, HIDDEN_FAULT.remedy) from error
         ways = [way for way in (view.forth, view.back) if way is not None]
         if not all(self._sees(way, known) for way in ways):
             raise self._meets_others(ways, known)
+        return self._without_foreign_fault(view)
+
+    def _without_foreign_fault(self, view: TraceView) -> TraceView:
+        """Hide the details of a fault in a part that the tenant does not own."""
+        for direction, way in (("forth", view.forth), ("back", view.back)):
+            if way is not None and way.fault is not None and not self.views([way.fault]):
+                sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
+                hidden = way.model_copy(update={"sentence": sentence, "fault": HIDDEN_FAULT})
+                whole = view.sentence.replace(way.sentence, sentence)
+                return view.model_copy(update={direction: hidden, "sentence": whole})
         return view
 
     def _meets_others(self, ways: Iterable[Way], known: dict[str, Own]) -> Forbidden:

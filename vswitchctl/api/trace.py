@@ -41,7 +41,8 @@ router = noun_router("trace", "/trace")
 async def trace(request: TraceRequest, host: HostDep, tenant: TenantDep, waiting: WaitingDep) -> TraceView:
     """Trace a packet and its reply: every flow that they would match, and the deciding one, with its rule.
 
-    Open vSwitch itself does so (`ofproto/trace`), with the installed flows. Nothing is sent or changed.
+    Open vSwitch itself does so (`ofproto/trace`), with the installed flows. The packet is never sent.
+    The hosts on the path report their health, and the trace stops at a fault that loses the packet.
     """
     return await in_thread(waiting, lambda: (tenant or host.traces).trace(request))
 

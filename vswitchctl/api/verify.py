@@ -55,8 +55,8 @@ async def verify(
 ) -> StreamingResponse | VerifyView:
     """The reachability matrix that the intent implies, proven by traces of the installed flows.
 
-    Open vSwitch makes the traces. Nothing is sent or changed. Tenant isolation is a theorem with its
-    counter-example where it is false.
+    Open vSwitch makes the traces. The hosts send nothing but their health probes. If tenant isolation
+    does not hold, the result has a counterexample.
     """
     request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
     progress = host.verification.verify(request)

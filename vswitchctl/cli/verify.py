@@ -41,9 +41,9 @@ def verify(
 
     The command also checks that no endpoint can reach a host's IP stack, and lists what it had to assume.
     It exits with 1 if the flows or the file's `expect` differ from the topology, if a protection is missing,
-    or if another host cannot be asked.
+    if a fault blocks a pair that should be reachable, or if another host cannot be asked.
     """
-    from vswitchctl.cli.verify_text import difference_line, print_view
+    from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view
     from vswitchctl.model.verify import VerifyRequest
 
     request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
@@ -61,6 +61,8 @@ def verify(
         error_line(difference_line(one))
     if len(view.differences) > MOST_DIFFERENCES:
         error_line(f"and {len(view.differences) - MOST_DIFFERENCES} differences more; --json has them all")
+    for blocked in view.blocked[:MOST_DIFFERENCES]:
+        error_line(blocked_line(blocked))
     for protection in view.protections.failed[:MOST_DIFFERENCES]:
         error_line(
             f"{protection.entity} on host '{protection.host}': {protection.reason}. {protection.remedy}"

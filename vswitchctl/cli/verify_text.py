@@ -10,6 +10,7 @@ from vswitchctl.verification.expected_matrix import Why
 
 if TYPE_CHECKING:
     from vswitchctl.model.verify import (
+        BlockedView,
         CellView,
         DifferenceView,
         IsolationView,
@@ -25,6 +26,8 @@ MOST_COLUMNS = 16
 """Endpoints of a tenant that have columns of their own: 80 columns hold so many. More are shown by groups."""
 
 MOST_LINES = 20
+
+MAX_NAMED_PAIRS = 3
 
 ADDRESS = Why.ADDRESS.value
 BY_RULES = (Why.RULE.value, Why.NO_RULE.value)
@@ -47,6 +50,8 @@ def print_view(view: VerifyView) -> None:
         print_text(line)
     for line in view.proof.unproven:
         print_text(f"not proven: {line}")
+    for address in view.unresolved:
+        print_text(f"note: {address} is not resolved yet")
     for assumption in view.assumptions:
         print_text(f"assumed: {assumption.text}")
     if view.protections.checked:
@@ -65,6 +70,7 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
     reached = {to for source, to in cells if source in of_tenant} | of_tenant
     rows, columns = _axis(view, of_tenant), _axis(view, reached)
     wrong = {(one.source, one.to) for one in view.differences}
+    wrong.update(pair for blocked in view.blocked for pair in blocked.pairs)
     if len(columns) > MOST_COLUMNS:
         print_text(f"tenant {tenant}: {len(columns)} groups of endpoints; --json has their matrix")
         return
@@ -168,6 +174,19 @@ def difference_line(one: DifferenceView) -> str:
     return f"{one.source} → {one.to}, {one.traffic}: by intent it {should} ({one.reason}{line}); {found}"
 
 
+def blocked_line(blocked: BlockedView) -> str:
+    """Return the line that names a fault, the pairs that it blocks, and its remedy."""
+    count = len(blocked.pairs)
+    pairs = ", ".join(f"{source} → {to}" for source, to in blocked.pairs[:MAX_NAMED_PAIRS])
+    more = f" and {count - MAX_NAMED_PAIRS} more" if count > MAX_NAMED_PAIRS else ""
+    fault = blocked.fault
+    return f"{fault.reason}. This blocks {_pairs(count)}: {pairs}{more}. {fault.remedy}".rstrip()
+
+
+def _pairs(count: int) -> str:
+    return "1 pair" if count == 1 else f"{count} pairs"
+
+
 def _flow_text(one: DifferenceView) -> str:
     hop = one.decided
     if hop is None:
@@ -238,6 +257,8 @@ def summary(view: VerifyView) -> str:
         found = "host protection is missing or faulty"
     elif proof.beyond:
         found = f"{proof.beyond} could not be followed to other machines"
+    elif view.blocked:
+        found = f"faults block {_pairs(len({pair for fault in view.blocked for pair in fault.pairs}))}"
     else:
         found = "isolation is not proven" if view.isolation_lost else "all as implied"
     return (

@@ -108,6 +108,11 @@ class HostNames:
         }
 
     @cached_property
+    def port_names(self) -> Mapping[tuple[str, int], str]:
+        """Map a bridge and an OpenFlow port number to the name of the port."""
+        return {(key.bridge, number): key.name for key, number in self.ofports.items()}
+
+    @cached_property
     def _tags(self) -> Mapping[str, Mapping[int, str]]:
         return {
             name: {tag: network for network, tag in stored.tags.items()}

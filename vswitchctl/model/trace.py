@@ -8,7 +8,7 @@ from typing import Final, Literal, Self
 
 from pydantic import Field, model_validator
 
-from vswitchctl.model.views import RequestBody, View
+from vswitchctl.model.views import OnHost, RequestBody, View
 
 Protocol = Literal["icmp", "tcp", "udp", "sctp", "any"]
 
@@ -63,6 +63,19 @@ class Hop(View):
 Verdict = Literal["delivered", "blocked", "rejected", "dropped", "answered", "elsewhere"]
 
 
+class FaultView(OnHost):
+    """A fault that loses packets which the flows would forward. GET /health lists the same fault."""
+
+    owner = "{entity}"
+
+    topology: str = ""
+    entity: str = ""
+    kind: str = Field("", description="The kind of the faulty part, such as 'uplink'.")
+    name: str = Field("", description="The name of the faulty part.")
+    reason: str
+    remedy: str = ""
+
+
 class Way(View):
     """One direction. decided: which of the hops decided, from 0; None where none did."""
 
@@ -74,6 +87,10 @@ class Way(View):
     decided: int | None = None
     reached: tuple[str, ...] = Field((), description="ends, uplinks and Linux bridges that it came to")
     states: tuple[str, ...] = Field((), description="what conntrack says, for each time it is asked")
+    fault: FaultView | None = Field(None, description="The fault that loses the packet, if there is one.")
+    unresolved: tuple[str, ...] = Field(
+        (), description="Addresses on the path whose MAC address the switch has not learned yet."
+    )
 
 
 class TraceView(View):
@@ -85,6 +102,11 @@ class TraceView(View):
     delivered: bool = Field(description="it arrives, and so does its answer where one was traced")
     forth: Way
     back: Way | None = None
+
+    @property
+    def has_fault(self) -> bool:
+        """Return whether a fault loses the packet or its reply."""
+        return any(way is not None and way.fault is not None for way in (self.forth, self.back))
 
 
 _BRIDGE, _FLOW = r"[^\s-]\S*", r"[a-z]\w*[=,]\S+"

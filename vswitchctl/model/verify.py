@@ -7,7 +7,7 @@ from typing import Literal
 from pydantic import Field
 
 from vswitchctl.model.query import MOST_QUESTIONS
-from vswitchctl.model.trace import Hop
+from vswitchctl.model.trace import FaultView, Hop
 from vswitchctl.model.views import OnHost, OutsideView, View
 
 
@@ -55,6 +55,15 @@ class DifferenceView(View):
     shown_by: Literal["trace", "packets", "expect"]
     found: str = Field(description="what becomes of it")
     decided: Hop | None = Field(None, description="the flow that decides, of a trace")
+
+
+class BlockedView(View):
+    """A fault, and the pairs of endpoints that should be able to communicate but cannot because of it."""
+
+    fault: FaultView
+    pairs: tuple[tuple[str, str], ...] = Field(
+        description="The source and the destination of each pair. 'outside' stands for an outer network."
+    )
 
 
 class CounterexampleView(View):
@@ -157,13 +166,17 @@ class VerifyView(View):
     )
     protections: ProtectionsView = ProtectionsView()
     assumptions: tuple[AssumptionView, ...] = ()
+    blocked: tuple[BlockedView, ...] = Field((), description="The faults that block intended traffic.")
+    unresolved: tuple[str, ...] = Field(
+        (), description="Addresses whose MAC address the switch has not learned yet. They are not failures."
+    )
 
     @property
     def holds(self) -> bool:
         """Whether the network does what the intent implies. False, too, where a machine cannot be asked."""
         leaks = any(one.status == "false" for one in self.isolation)
         unproven = self.proof.beyond or self.isolation_lost or self.protections.failed
-        return not (self.differences or leaks or unproven)
+        return not (self.differences or self.blocked or leaks or unproven)
 
     @property
     def isolation_lost(self) -> bool:

@@ -23,6 +23,7 @@ from vswitchctl.model.topology import split_end
 from vswitchctl.model.trace import SwitchAnswers, SwitchCommand, SwitchCommands
 from vswitchctl.model.views import BridgeView, PortView, View
 from vswitchctl.pipeline.cookies import owners_of
+from vswitchctl.tracing.site_faults import SiteFaults
 
 API = "/api/v1"
 
@@ -42,9 +43,11 @@ class Hosts:
         appctl: Callable[..., str],
         peers: Peers | None,
         whole: Callable[[], Intent],
+        faults: SiteFaults | None = None,
     ) -> None:
         """names, owners, appctl: of this host. whole: every topology, also those with no part here."""
         self.names = names
+        self.faults = faults or SiteFaults(names.host)
         self._owners = owners
         self._near = frozenset(names.intent)
         self._appctl = appctl
@@ -67,6 +70,7 @@ class Hosts:
         """A command to the Open vSwitch of that bridge. Raises UserError, Unreachable."""
         host = self._far.get(bridge)
         if host is None:
+            self.faults.require_running(self.names.host)
             return self._appctl(*command)
         (answer,) = self.ask(host, [command])
         if isinstance(answer, UserError):
@@ -101,16 +105,32 @@ class Hosts:
 
         Raises UserError, Unreachable.
         """
-        if not list(_named(self.names.intent, text)):
+        if not _named(self.names.intent, text):
             self._know_all()
         for stored, node in _named(self.names.intent, text):
             self.cross(stored, node)
+
+    def read_faults(self, *texts: str) -> None:
+        """Ask the hosts of these endpoints or nodes for their health, concurrently."""
+        if not all(_named(self.names.intent, text) for text in texts):
+            self._know_all()
+        nodes = [node for text in texts for node in _named(self.names.intent, text)]
+        self.faults.read_all(filter(None, (self._daemon_host(stored, node) for stored, node in nodes)))
+
+    def _daemon_host(self, stored: Stored, node: str) -> str:
+        """Return the host of a node, or '' if the node has no host or its host has no daemon."""
+        place = placement(stored.topology).get(node)
+        if place is None or is_switch(place):
+            return ""
+        return self.names.host if is_here(place, self.names.host, stored.home) else place or stored.home
 
     def _know_all(self) -> None:
         self.names = replace(self.names, intent={**self._whole(), **self.names.intent})
 
     def cross(self, stored: Stored, node: str) -> HostNames:
         """All names, with those of the host that has this node. Raises UserError, Unreachable."""
+        if daemon_host := self._daemon_host(stored, node):
+            self.faults.require_running(daemon_host)
         node_host = placement(stored.topology).get(node)
         if (
             node_host is None
@@ -163,7 +183,7 @@ def names_of(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNa
     )
 
 
-def _named(intent: Intent, text: str) -> Iterable[tuple[Stored, str]]:
+def _named(intent: Intent, text: str) -> list[tuple[Stored, str]]:
     topology, _, name = text.rpartition("/")
     node = split_end(name)[0]
     return [

@@ -46,8 +46,9 @@ from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_tra
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.tracing.entry import Sender, find_entry, find_sender, sender_at
 from vswitchctl.tracing.packet import Packet, address_of
-from vswitchctl.tracing.path import Appctl, Walk
+from vswitchctl.tracing.path import Appctl
 from vswitchctl.tracing.verdict import Destination, Judge
+from vswitchctl.tracing.walk import Walk
 
 _WORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
 _SIDES = ("src", "dst")

@@ -10,7 +10,8 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Generator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from vswitchctl.errors import Unreachable, UserError
@@ -18,8 +19,10 @@ from vswitchctl.flows.names import HostNames
 from vswitchctl.flows.would_match import CT_FLAGS
 from vswitchctl.model.conntrack import CARRIED, RENEWED
 from vswitchctl.model.state import OvsPortSpec, PortKey
+from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET
-from vswitchctl.pipeline.registers import TOO_LARGE
+from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_WORDS, OUT_PORT, TOO_LARGE
+from vswitchctl.pipeline.tables import NEXT_HOP_KNOWN
 from vswitchctl.pipeline.trace_text import (
     Fork,
     Measured,
@@ -41,6 +44,7 @@ from vswitchctl.tracing.translation import (
     translated,
     undone,
 )
+from vswitchctl.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
 
 Appctl = Callable[..., str]
 """Calls ovs-vswitchd: command and arguments in, text out. Raises UserError, Unreachable."""
@@ -68,43 +72,6 @@ Remembered = Mapping[int, tuple[str, int]]
 
 Connection = tuple[str, str, str, str, str]
 """Protocol number, addresses and ports of its first packet; of ICMP type and code."""
-
-
-class ConntrackLookup(NamedTuple):
-    """A pass through conntrack: zone, state and mark. known: of an entry that exists."""
-
-    zone: int
-    state: str
-    mark: int
-    known: bool
-
-
-@dataclass
-class Walk:
-    """The path of a packet. ends: the last step of each branch that goes no further, by number.
-
-    reached: other ends of links -> the step that sent it there. commits: zones that store the connection.
-    before: for each step the one before it, -1 at the start. zone: of conntrack, which it had passed before.
-    translations: by NAT, in order. arrived: reached ends -> the packet's headers there.
-    """
-
-    steps: list[TraceStep] = field(default_factory=list)
-    before: list[int] = field(default_factory=list)
-    reached: dict[str, int] = field(default_factory=dict)
-    ends: list[int] = field(default_factory=list)
-    asked: list[ConntrackLookup] = field(default_factory=list)
-    commits: set[int] = field(default_factory=set)
-    zone: int = 0
-    translations: list[Translation] = field(default_factory=list)
-    arrived: dict[str, dict[str, str]] = field(default_factory=dict)
-
-    def way_to(self, step: int) -> list[int]:
-        """The steps up to this one, in order."""
-        steps = []
-        while step >= 0:
-            steps.append(step)
-            step = self.before[step]
-        return steps[::-1]
 
 
 class GivenConnection(NamedTuple):
@@ -146,6 +113,7 @@ class _Todo(NamedTuple):
     flow: str
     table: int | None
     after: int
+    crossing: Crossing | None = None
 
 
 class Walker:
@@ -212,6 +180,8 @@ class Walker:
             raise Unreachable(f"Open vSwitch traces in a form that is unknown here: {error}") from error
         offset = len(self._walk.steps)
         self._walk.commits |= traced.commits
+        if todo.crossing is not None:
+            self._walk.crossings[offset] = todo.crossing
         if traced.measured is not None:
             self._add(traced.steps[: traced.measured.step + 1], todo.after)
             self._measure(traced, traced.measured, todo.bridge, offset)
@@ -220,8 +190,30 @@ class Walker:
         for fork in traced.forks:
             self._resume(fork, offset)
         goes_on = [self._leave(output, traced, offset) for output in traced.outputs]
+        if traced.steps and traced.steps[-1].table == NEXT_HOP_KNOWN.id:
+            goes_on.append(self._to_unresolved_next_hop(traced))
         if not traced.forks and not any(goes_on) and traced.steps:
             self._walk.ends.append(offset + len(traced.steps) - 1)
+
+    def _to_unresolved_next_hop(self, traced: Traced) -> bool:
+        """Send the packet out of the uplink, as the switch does after the next hop has replied."""
+        last = len(self._walk.steps) - 1
+        step, fields = self._walk.steps[last], headers(traced.final)
+        port = self._walk.register(OUT_PORT, last)
+        uplink = self._names.behind.get((step.bridge, port))
+        if uplink is None or not cookies.is_ours(step.cookie):
+            return False
+        self._walk.unresolved.append(f"next hop {self._next_hop_address(last, fields)}")
+        self._walk.arrive(uplink, self._exit(step.bridge, port, last, fields), fields)
+        return True
+
+    def _next_hop_address(self, step: int, fields: Mapping[str, str]) -> str:
+        words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
+        return str(ip_address(b"".join(self._walk.register(word, step).to_bytes(4) for word in words)))
+
+    def _exit(self, bridge: str, port: int, step: int, fields: Mapping[str, str]) -> Exit:
+        destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+        return Exit(bridge, port, step, self._walk.register(NETWORK, step), destination)
 
     def _measure(self, traced: Traced, measured: Measured, bridge: str, offset: int) -> None:
         """Continue after check_pkt_larger (MTU), with its result for this size."""
@@ -251,24 +243,25 @@ class Walker:
         far = self._names.tunnels.get((output.bridge, output.port))
         if far is not None and self._cross is not None:
             end, self._names = far, self._cross(far)
-        if self._over_lan(output, end, traced, offset):
+        fields = headers(traced.final)
+        exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
+        if self._over_lan(output, end, fields, exit_):
             return True
         if end not in self._names.bridges:
-            self._walk.reached.setdefault(end, offset + output.step)
-            self._walk.arrived.setdefault(end, headers(traced.final))
+            self._walk.arrive(end, exit_, fields)
             return True
         peer = self._across(output, end)
         if peer is not None:
             vid = 0 if output.vid is None else VID_PRESENT | output.vid
-            fields = {**headers(traced.final), "in_port": str(peer), "vlan_tci": hex(vid)}
+            fields = {**fields, "in_port": str(peer), "vlan_tci": hex(vid)}
             if far is not None:
                 fields["tun_id"] = hex(output.vni)
-            self._todo.append(_Todo(end, flow_text(fields), None, offset + output.step))
+            self._todo.append(_Todo(end, flow_text(fields), None, exit_.step, Crossing(exit_, end, peer)))
         return True
 
-    def _over_lan(self, output: Output, uplink: str, traced: Traced, offset: int) -> bool:
+    def _over_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
         """Continue at other hosts' uplinks to a LAN; False where the frame goes to machines outside, too."""
-        spec, fields = self._names.bridges.get(output.bridge), headers(traced.final)
+        spec = self._names.bridges.get(output.bridge)
         lans = None if spec is None else self._names.lans.get(spec.owner.topology)
         if lans is None or self._cross is None:
             return False
@@ -279,7 +272,7 @@ class Walker:
             for _, port in at:
                 tag = hex(VID_PRESENT | output.vid if output.vid is not None else 0)
                 flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
-                self._todo.append(_Todo(bridge, flow, None, offset + output.step))
+                self._todo.append(_Todo(bridge, flow, None, exit_.step, Crossing(exit_, bridge, port)))
         return found and not int(mac[:2], 16) & 1
 
     def _across(self, output: Output, end: str) -> int | None:

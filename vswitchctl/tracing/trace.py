@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.cluster.peers import Peers
@@ -26,21 +25,23 @@ from vswitchctl.topology.routing import router_of
 from vswitchctl.tracing.bridge_firewall import with_remark
 from vswitchctl.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.tracing.hosts import Hosts
+from vswitchctl.tracing.losses import Losses, fault_view
 from vswitchctl.tracing.packet import Packet, address_of, answer_mac, first_packet, in_network
 from vswitchctl.tracing.path import (
     ESTABLISHED,
     Appctl,
     GivenConnection,
-    Walk,
     Walker,
     of_answer,
     state_of,
 )
+from vswitchctl.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.tracing.verdict import Destination, Judge
+from vswitchctl.tracing.walk import Walk
 
 
 class TraceService:
-    """Thread-safe. A trace changes nothing: no counter, no connection, nothing that is learned."""
+    """Thread-safe. The traced packet is never sent, but the hosts on its path may send health probes."""
 
     def __init__(
         self,
@@ -62,8 +63,10 @@ class TraceService:
     def trace(self, request: TraceRequest) -> TraceView:
         """Path and verdict of the packet, and of its reply. Raises NotFound, UserError, Unreachable."""
         owners = self._loop.current()[0].desired.cookies
-        hosts = Hosts(self._flows.names(), owners, self._appctl, self._peers, self._whole)
+        faults = SiteFaults(self._loop.host, self._health, self._peers)
+        hosts = Hosts(self._flows.names(), owners, self._appctl, self._peers, self._whole, faults)
         headers = headers_of(request.packet)
+        hosts.read_faults(*(text for text in (request.source, request.to) if text and not address_of(text)))
         hosts.meet(request.source)
         source = in_network(find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers)
         _refuse_long(source, request.size)
@@ -90,6 +93,8 @@ class TraceService:
         good = reply.verdict == "delivered"
         outcome = "comes back" if good else f"does not come back: {reply.sentence}"
         sentence = f"{forth.sentence}; its answer {outcome}"
+        if reply.fault is not None:
+            sentence = f"the packet arrives at {to.end}, but the reply is {reply.sentence}"
         view = TraceView(
             source=source.end, to=to.end, sentence=sentence, delivered=good, forth=forth, back=reply
         )
@@ -124,13 +129,28 @@ def _way(
     told: GivenConnection | None = None,
 ) -> tuple[Way, Walk]:
     """answered: the path of the packet that this one is the reply to."""
-    cross = partial(hosts.cross, source.stored)
+    stopped_hosts: list[HostDown] = []
+
+    def cross(node: str) -> HostNames:
+        try:
+            return hosts.cross(source.stored, node)
+        except HostDown as error:  # A flooded packet may still arrive by another branch.
+            stopped_hosts.append(error)
+            return hosts.names
+
     remembered, translations = (of_answer(answered), answered.translations) if answered else ({}, ())
     walker = Walker(hosts.appctl, hosts.names, packet, remembered, told, cross, translations)
     walk = walker.from_port(source.bridge, source.port)
     judge = Judge(hosts.names, hosts.owners)
-    decision = judge.judge(walk, packet, source, to, goal)
-    reached = next((walk.reached[end] for end in sorted(goal.wanted) if end in walk.reached), None)
+    losses = Losses(hosts, source, walk, packet.size)
+    decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
+    if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
+        raise stopped_hosts[0]
+    cut_off = set(hosts.names.tunnels.values())
+    arrived = sorted(end for end in walk.reached if losses.before_end(end) is None)
+    reached = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
+    if decision.loss is not None:
+        reached = decision.loss.step
     shown = walk.way_to(reached) if reached is not None else _to_the_end(walk, decision.decided)
     way = Way(
         packet=flow_text(packet.fields),
@@ -139,11 +159,13 @@ def _way(
         sentence=decision.sentence,
         hops=tuple(judge.hop(walk.steps[number]) for number in shown),
         decided=shown.index(decision.decided) if decision.decided in shown else None,
-        reached=tuple(sorted(walk.reached)),
+        reached=tuple(end for end in arrived if end not in cut_off),
         states=tuple(
             f"zone {lookup.zone}: {lookup.state}" + (" (as it is)" if lookup.known else "")
             for lookup in walk.asked
         ),
+        fault=None if decision.loss is None else fault_view(decision.loss.fault),
+        unresolved=tuple(dict.fromkeys(walk.unresolved)),
     )
     return way, walk
 

@@ -24,7 +24,7 @@ ADDRESSED = frozenset(f"{kind}_{side}" for kind in ("nw", *_PORTED) for side in 
 class Translation(NamedTuple):
     """What a packet was given. side: 'src' or 'dst'. before, after: address and port, '' where it has none.
 
-    step: the flow that had conntrack do it.
+    step: the flow that had conntrack do it. `is_new` is true if the packet opens a connection.
     """
 
     zone: int
@@ -32,6 +32,7 @@ class Translation(NamedTuple):
     before: tuple[str, str]
     after: tuple[str, str]
     step: int = -1
+    is_new: bool = False
 
     @property
     def text(self) -> str:
@@ -60,7 +61,7 @@ def asked_for(actions: Iterable[str], fields: dict[str, str], zone: int) -> Tran
         return None
     side, address, port = found.groups()
     before = _end(fields, side)
-    return Translation(zone, side, before, (address, port or before[1]))
+    return Translation(zone, side, before, (address, port or before[1]), is_new=True)
 
 
 def undone(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Translation | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Set
+from dataclasses import replace
 from typing import NamedTuple
 
 from vswitchctl.flows.names import HostNames
@@ -38,8 +39,9 @@ from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.pipeline.words import Names, action_words, match_words, table_word
 from vswitchctl.topology.routing import router_of
 from vswitchctl.tracing.entry import Sender
+from vswitchctl.tracing.losses import Loss, Losses
 from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.path import Walk
+from vswitchctl.tracing.walk import Walk
 
 ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
 CT_TABLES = frozenset({CT_FROM.id, CT_TO.id})
@@ -63,6 +65,7 @@ class Decision(NamedTuple):
     verdict: Verdict
     sentence: str
     decided: int | None
+    loss: Loss | None = None
 
 
 class Destination(NamedTuple):
@@ -133,17 +136,36 @@ class Judge:
         sentence = f"it goes to {others}, and not to {to}" if others else f"it does not reach {to}"
         return Decision("elsewhere", prefix + sentence, max(walk.reached.values(), default=0))
 
+    def judge_with_faults(
+        self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination, losses: Losses
+    ) -> Decision:
+        """Return the verdict of the flows, unless a fault loses the packet before they decide."""
+        lost = {end: loss for end in walk.reached if (loss := losses.before_end(end))}
+        arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
+        decision = self.judge(arrived, packet, source, to, goal)
+        if decision.verdict in ("delivered", "answered"):
+            return decision
+        by_flows = self.judge(walk, packet, source, to, goal)
+        if by_flows.verdict in ("delivered", "answered"):
+            loss: Loss | None = lost[min(lost.keys() & goal.wanted or lost)]
+        else:
+            loss = losses.before_step(-1 if by_flows.decided is None else by_flows.decided)
+        return by_flows if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
+
     def _allowed(self, walk: Walk, step: int, sentence: str) -> Decision:
         """Delivered, by the last rule that allowed it. Named is also what translated it (NAT)."""
         for one in walk.translations:
             cause = self.owner(walk.steps[one.step])
             sentence += f", {one.text}" + (self._line(*cause) if cause else "")
+        pending = "".join(f"; {address} is not resolved yet" for address in dict.fromkeys(walk.unresolved))
         for number in reversed(walk.way_to(step)):
             met = walk.steps[number]
             cause = self.owner(met)
             if met.table in ACL_TABLES and cause and cause[1]:
-                return Decision("delivered", f"{sentence}, allowed by {self.rule_words(*cause)}", number)
-        return Decision("delivered", sentence, None)
+                return Decision(
+                    "delivered", f"{sentence}, allowed by {self.rule_words(*cause)}{pending}", number
+                )
+        return Decision("delivered", sentence + pending, None)
 
     def rule_words(self, owner: Owner, rule: int) -> str:
         """'acl web rule 3 (two-tenants.yaml:31)'."""

@@ -12,11 +12,13 @@ from vswitchctl.cluster.peers import AT_ONCE
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.flows.names import HostNames
+from vswitchctl.model.health import HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.placement import is_switch, placement
 from vswitchctl.model.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 from vswitchctl.tracing.hosts import Hosts
 from vswitchctl.tracing.path import Command
+from vswitchctl.tracing.site_faults import HostDown
 
 
 def answers_of(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
@@ -31,7 +33,9 @@ def answers_of(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
 
 
 class Beyond(UserError):
-    """The path leads to another machine, which cannot be asked."""
+    """The path leads to another machine, which cannot be asked. `fault` is set if that host is down."""
+
+    fault: HealthView | None = None
 
 
 class Switches:
@@ -102,3 +106,5 @@ class Switches:
 
     def _fail(self, host: str, error: UserError | Unreachable) -> None:
         self._silent[host] = Beyond(f"on host '{host}': {error.message}", error.remedy)
+        if isinstance(error, HostDown):
+            self._silent[host].fault = error.fault

@@ -12,8 +12,8 @@ from vswitchctl.model.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.routing import networks_of
 from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.path import Walk
 from vswitchctl.tracing.verdict import Judge
+from vswitchctl.tracing.walk import Walk
 from vswitchctl.verification.expected_matrix import Implied
 from vswitchctl.verification.view import line_of
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from ipaddress import IPv4Address
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -25,12 +25,18 @@ from vswitchctl.model.verify import (
 )
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.topology.floating import possible_holders
+from vswitchctl.topology.mtu import network_mtus
 from vswitchctl.topology.routing import uplinks_of
 from vswitchctl.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.tracing.hosts import Hosts
-from vswitchctl.tracing.path import Command, Remembered, Walk, Walker, of_answer
+from vswitchctl.tracing.losses import Loss, Losses
+from vswitchctl.tracing.path import Command, Remembered, Walker, of_answer
+from vswitchctl.tracing.site_faults import SiteFaults
 from vswitchctl.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.tracing.walk import Walk
 from vswitchctl.verification.assumptions import assumptions
+from vswitchctl.verification.batches import Following, together
+from vswitchctl.verification.blocked_pairs import BlockedPairs
 from vswitchctl.verification.expected_matrix import Implied, deciding_entity, ends_of, in_words
 from vswitchctl.verification.hosts import Beyond, Switches
 from vswitchctl.verification.isolation import Isolation
@@ -48,9 +54,6 @@ from vswitchctl.verification.protections import site_protections
 from vswitchctl.verification.sample import Sample, SampledPacket, by_bridge, chosen
 from vswitchctl.verification.view import expectation_views, line_of, matrix_views
 
-AT_ONCE = 256
-"""Packets that are traced at the same time, on one connection to ovs-vswitchd."""
-
 PROGRESS = 200
 """Packets between two lines of progress."""
 
@@ -59,23 +62,22 @@ SHOWN_UNPROVEN = 20
 MOST_OUTSIDE = 500
 """Maximum number of ways out and in that are traced."""
 
-R = TypeVar("R")
-
-Following = Generator[Command, str, R]
-"""Yields commands, is sent their output, and returns the result."""
-
 
 class _Found(NamedTuple):
-    """delivered: it arrives, and so does its answer. walk: the one that `said` is about."""
+    """delivered: it arrives, and so does its answer. walk: the one that `said` is about.
+
+    `delivered` and `said` are the result of the flows alone. `loss` is set if a fault loses the packet.
+    """
 
     delivered: bool
     said: Decision
     walk: Walk
     packet: Sent
+    loss: Loss | None = None
 
 
 class VerifyService:
-    """Thread-safe. Changes nothing: no counter, no connection, nothing that is learned."""
+    """Thread-safe. The traced packets are never sent, but the hosts may send health probes."""
 
     def __init__(
         self,
@@ -103,13 +105,16 @@ class VerifyService:
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result. Raises NotFound, Unreachable."""
         last, _ = self._loop.current()
-        hosts = Hosts(self._flows.names(), last.desired.cookies, self._commands, self._peers, self._whole)
+        faults = SiteFaults(self._loop.host, self._health, self._peers)
+        hosts = Hosts(
+            self._flows.names(), last.desired.cookies, self._commands, self._peers, self._whole, faults
+        )
         stored = hosts.topology(request.topology)
         implied = Implied(stored.topology)
         sources, targets = ends_of(implied, request.source), ends_of(implied, request.to)
         sample = chosen(implied, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
-        proof = _Proof(switches, stored, implied, Judge(switches.names, hosts.owners))
+        proof = _Proof(hosts, switches, stored, implied)
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, implied, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
@@ -126,6 +131,8 @@ class VerifyService:
             outside=tuple(outside_view(stored, way) for way in proof.outside),
             protections=site.summary,
             assumptions=(*assumptions(stored.topology, site.views), *site.unread),
+            blocked=proof.blocked.views(),
+            unresolved=tuple(sorted(proof.unresolved)),
         )
         yield VerifyProgress(done=proof.done, total=proof.done, result=view)
 
@@ -133,11 +140,13 @@ class VerifyService:
 class _Proof:
     """One run. Every packet is traced to its end, and counts for isolation, whatever it was sent for."""
 
-    def __init__(self, switches: Switches, stored: Stored, implied: Implied, judge: Judge) -> None:
+    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: Implied) -> None:
+        self._hosts = hosts
         self._switches = switches
         self._stored = stored
         self._implied = implied
-        self._judge = judge
+        self._judge = Judge(switches.names, hosts.owners)
+        self._mtus = network_mtus(stored.topology)
         self._places: dict[str, Sender | UserError] = {}
         self._unproven: dict[str, int] = {}
         self._traces = 0
@@ -146,13 +155,18 @@ class _Proof:
         self.done = 0
         self.outside: list[OutsideWay] = []
         self.differences: list[DifferenceView] = []
-        self.isolation = Isolation(stored, implied, judge)
+        self.isolation = Isolation(stored, implied, self._judge)
+        self.blocked = BlockedPairs()
+        self.unresolved: set[str] = set()
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
-        todo = [self._counted(question.source, self._ask(question)) for question in sample.questions]
+        todo = [self._counted(question.source, self._ask_pair(question)) for question in sample.questions]
         senders = [group[0].end for group in by_bridge(self._implied, sources)]
         todo += [self._counted(end, self._flood(end), questions=0) for end in senders]
-        todo += [self._outside(way) for way in self._ways(sources, targets)]
+        todo += [
+            self._noting_stopped_hosts(_pair_of(way), self._outside(way))
+            for way in self._ways(sources, targets)
+        ]
         self.isolation.begin(sources, targets)
         total = len(todo)
         yield VerifyProgress(done=0, total=total)
@@ -182,11 +196,19 @@ class _Proof:
         if way.incoming:
             at = find_entry(self._switches.cross(uplinks[0]), f"{topology.name}/{uplinks[0]}")
             walk = yield from self._follow(at, None, incoming_packet(way, topology, uplinks[0], outer), {})
-            good = way.end in walk.reached or inner.via in walk.reached
+            arrivals = walk.reached.keys() & {way.end, inner.via}
+            good = bool(arrivals)
         else:
+            at = inner
             walk = yield from self._follow(inner, None, outgoing_packet(way, inner), {})
             ends = {end for end, one in topology.endpoints().items() if one.network == outer}
-            good = not walk.reached.keys().isdisjoint({*uplinks, *ends})
+            arrivals = walk.reached.keys() & {*uplinks, *ends}
+            good = bool(arrivals)
+        losses = Losses(self._hosts, at, walk, min(self._mtu(inner), self._mtus[outer]))
+        lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
+        if lost and len(lost) == len(arrivals):
+            self.blocked.add(lost[0].fault, *_pair_of(way))
+        if not way.incoming:
             if good and not walk.translations and len(uplinks) > 1:
                 raise UserError("another host on the LAN translates their source address")
             given = [int(IPv4Address(one.after[0])) for one in walk.translations]
@@ -194,6 +216,19 @@ class _Proof:
         if not good:
             self.differences.append(self._missing(way, walk))
         return True
+
+    def _mtu(self, endpoint: Sender) -> int:
+        interface = endpoint.topology.interface(endpoint.end)
+        return (interface.mtu if interface else None) or self._mtus[endpoint.network]
+
+    def _noting_stopped_hosts(self, pair: tuple[str, str], following: Following[bool]) -> Following[bool]:
+        """Count a pair as blocked if its path leads to a host that is down."""
+        try:
+            return (yield from following)
+        except Beyond as error:
+            if error.fault is not None:
+                self.blocked.add(error.fault, *pair)
+            raise
 
     def _missing(self, way: OutsideWay, walk: Walk) -> DifferenceView:
         return DifferenceView(
@@ -262,6 +297,11 @@ class _Proof:
             raise beyond
         return True
 
+    def _ask_pair(self, question: SampledPacket) -> Following[bool]:
+        if self._implied.verdicts(question.source, question.to)[question.traffic].reaches:
+            return self._noting_stopped_hosts((question.source, question.to), self._ask(question))
+        return self._ask(question)
+
     def _ask(self, question: SampledPacket) -> Following[bool]:
         source, to = self._place(question.source), self._place(question.to)
         if source.via and source.via == to.via:
@@ -279,6 +319,8 @@ class _Proof:
         self._asked += 1
         if outcome is not None and outcome.delivered != verdict.reaches:
             self.differences.append(self._difference(question, outcome))
+        elif outcome is not None and outcome.delivered and outcome.loss is not None:
+            self.blocked.add(outcome.loss.fault, question.source, question.to)
         return True
 
     def _there_and_back(self, source: Sender, to: Sender, packet: Sent, one_way: bool) -> Following[_Found]:
@@ -289,7 +331,7 @@ class _Proof:
         gateway = self._implied.by_gateway(to.end, source.end, version)
         mac = to.topology.gateway_mac(to.network) if gateway else source.mac
         reply = yield from self._way(to, source, packet.turned(to, mac), of_answer(forth.walk))
-        return forth if reply.delivered else reply
+        return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
     def _way(self, source: Sender, to: Sender, packet: Sent, remembered: Remembered) -> Following[_Found]:
         walk = yield from self._follow(source, to.end, packet, remembered)
@@ -298,7 +340,11 @@ class _Proof:
         )
         if decision.verdict == "elsewhere":
             _refuse_moved(to, packet, walk)
-        return _Found(decision.verdict == "delivered", decision, walk, packet)
+        # The path must carry the largest packet that both endpoints accept.
+        losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)))
+        return _Found(
+            decision.verdict == "delivered", decision, walk, packet, losses.before_end(to.via or to.end)
+        )
 
     def _follow(
         self, source: Sender, to: str | None, packet: Sent, remembered: Remembered
@@ -315,6 +361,7 @@ class _Proof:
 
         walker = Walker(_nothing_known, self._switches.names, packet, remembered, cross=cross)
         walk = yield from walker.asking(source.bridge, source.port)
+        self.unresolved.update(walk.unresolved)
         if source.is_end:
             self.isolation.note(source.end, to, packet, walk)
         if beyond:
@@ -357,6 +404,10 @@ class _Proof:
         return None
 
 
+def _pair_of(way: OutsideWay) -> tuple[str, str]:
+    return ("outside", way.end) if way.incoming else (way.end, "outside")
+
+
 def _refuse_moved(to: Sender, packet: Sent, walk: Walk) -> None:
     """Raise UserError where the packet's address floats, and another interface has it."""
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
@@ -368,54 +419,3 @@ def _refuse_moved(to: Sender, packet: Sent, walk: Walk) -> None:
 def _nothing_known(*_: str) -> str:
     """An empty conntrack dump: every packet opens a new connection, whatever entries there are."""
     return ""
-
-
-def together(
-    following: Iterable[Following[R]],
-    many: Callable[[Sequence[Command]], list[str | UserError]],
-    refused: Callable[[UserError], None],
-) -> Iterator[R | None]:
-    """Run all of them concurrently, with one batch of commands a round; yields results, None if refused."""
-    waiting = iter(following)
-    active: list[tuple[Following[R], Command]] = []
-    has_more = True
-    while has_more or active:
-        while has_more and len(active) < AT_ONCE:
-            started = next(waiting, None)
-            has_more = started is not None
-            if started is not None:
-                yield from _begin(started, active, refused)
-        if not active:
-            break
-        answers = many([command for _, command in active])
-        running, active = active, []
-        for (started, _), answer in zip(running, answers, strict=True):
-            yield from _carry_on(started, answer, active, refused)
-
-
-def _begin(
-    following: Following[R], active: list[tuple[Following[R], Command]], refused: Callable[[UserError], None]
-) -> Iterator[R | None]:
-    try:
-        active.append((following, next(following)))
-    except StopIteration as end:
-        yield end.value
-    except UserError as error:
-        refused(error)
-        yield None
-
-
-def _carry_on(
-    following: Following[R],
-    answer: str | UserError,
-    active: list[tuple[Following[R], Command]],
-    refused: Callable[[UserError], None],
-) -> Iterator[R | None]:
-    try:
-        command = following.throw(answer) if isinstance(answer, UserError) else following.send(answer)
-        active.append((following, command))
-    except StopIteration as end:
-        yield end.value
-    except UserError as error:
-        refused(error)
-        yield None

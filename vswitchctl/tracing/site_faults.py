@@ -1,0 +1,118 @@
+"""Read the faults of the hosts that a trace or a verification passes through."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final, NamedTuple
+
+from vswitchctl.cluster.peers import AT_ONCE, Peers
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.model.health import Blockage, Health, HealthView, ReadHealth, host_cause
+from vswitchctl.model.hosts import Question
+from vswitchctl.time_scale import scaled
+
+HEALTH_TIMEOUT: Final = scaled(5.0)
+"""A host that does not report its health within this many seconds counts as down."""
+
+_QUESTION: Final = Question("/api/v1/health", (("faults", "true"),), seconds=HEALTH_TIMEOUT)
+
+
+class HostDown(Unreachable):
+    """A host cannot trace packets, because its daemon or its ovs-vswitchd does not reply."""
+
+    def __init__(self, fault: HealthView) -> None:
+        super().__init__(fault.reason, fault.remedy)
+        self.fault = fault
+
+
+class Block(NamedTuple):
+    """A blockage and the fault that causes it."""
+
+    fault: HealthView
+    blockage: Blockage
+
+
+class HostFaults:
+    """The faults of one host, indexed by the place at which they lose packets."""
+
+    def __init__(self, views: Sequence[HealthView] = ()) -> None:
+        faults = [view for view in views if view.is_fault]
+        # A fault that another fault of the host explains comes last, so that a trace names the cause.
+        causes = {view.cause for view in faults}
+        faults.sort(key=lambda view: not causes.isdisjoint(view.explained_by))
+        self.stopped = next(
+            (view for view in faults if view.kind in ("host", "switch") and view.health is Health.DOWN), None
+        )
+        self.at_port = defaultdict[tuple[str, str], list[Block]](list)
+        self.at_next_hop: list[Block] = []
+        self.at_nat: list[Block] = []
+        for fault in faults:
+            for blockage in fault.blocks:
+                if blockage.next_hop:
+                    self.at_next_hop.append(Block(fault, blockage))
+                elif blockage.nat_router:
+                    self.at_nat.append(Block(fault, blockage))
+                else:
+                    self.at_port[blockage.bridge, blockage.port].append(Block(fault, blockage))
+
+    @property
+    def blocks_packets(self) -> bool:
+        return bool(self.at_port or self.at_next_hop or self.at_nat)
+
+
+class SiteFaults:
+    """The faults for one trace or one verification. Each host is asked once, when it is first needed.
+
+    Several threads may use the object if each of them asks for another host.
+    """
+
+    def __init__(self, host: str, health: ReadHealth = lambda _: (), peers: Peers | None = None) -> None:
+        self._host = host
+        self._health = health
+        self._peers = peers
+        self._faults: dict[str, HostFaults] = {}
+
+    @property
+    def blocks_packets(self) -> bool:
+        """Return whether any host that was asked so far loses packets."""
+        return any(faults.blocks_packets for faults in self._faults.values())
+
+    def of(self, host: str) -> HostFaults:
+        """Return the faults of a host."""
+        if host not in self._faults:
+            self._faults[host] = HostFaults(self._read(host))
+        return self._faults[host]
+
+    def read_all(self, hosts: Iterable[str]) -> None:
+        """Ask these hosts concurrently."""
+        with ThreadPoolExecutor(AT_ONCE) as threads:
+            list(threads.map(self.of, set(hosts) - self._faults.keys()))
+
+    def require_running(self, host: str) -> None:
+        """Raise HostDown if a request to the switch of this host would only time out."""
+        stopped = self.of(host).stopped
+        if stopped is not None:
+            raise HostDown(stopped)
+
+    def _read(self, host: str) -> Sequence[HealthView]:
+        if host == self._host:
+            return self._health(())
+        if self._peers is None:
+            return ()
+        try:
+            return [HealthView.model_validate_json(line) for line in self._peers.ask(host, _QUESTION).lines()]
+        except UserError:  # An older release does not have the route, so nothing is known.
+            return ()
+        except Unreachable as error:
+            silent = HealthView(
+                host=host,
+                kind="host",
+                name=host,
+                health=Health.DOWN,
+                reason=error.message,
+                remedy=error.remedy or "Check the host and its daemon: vswitchctl status",
+                cause=host_cause(host),
+            )
+            return (silent,)

@@ -1,0 +1,119 @@
+"""The path that a traced packet takes through the flows. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from vswitchctl.pipeline.registers import Bits
+from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.tracing.translation import Translation
+
+
+class ConntrackLookup(NamedTuple):
+    """A pass through conntrack: zone, state and mark. known: of an entry that exists."""
+
+    zone: int
+    state: str
+    mark: int
+    known: bool
+
+
+class Exit(NamedTuple):
+    """A copy of the packet that leaves a bridge.
+
+    `tag` is the tag of the packet's network, and `destination` is its destination IP address.
+    """
+
+    bridge: str
+    port: int
+    step: int
+    tag: int
+    destination: str
+
+
+class Crossing(NamedTuple):
+    """A passage over a veth pair, a tunnel or a physical LAN, to a port of another bridge."""
+
+    exit: Exit
+    bridge: str
+    port: int
+
+
+@dataclass
+class Walk:
+    """The path of a packet. ends: the last step of each branch that goes no further, by number.
+
+    reached: other ends of links -> the step that sent it there. commits: zones that store the connection.
+    before: for each step the one before it, -1 at the start. zone: of conntrack, which it had passed before.
+    translations: by NAT, in order. arrived: reached ends -> the packet's headers there.
+
+    `exits` has all copies that were sent to each reached end. `crossings` is indexed by the first step on the
+    other bridge. `unresolved` describes each address whose MAC address the switch has not learned yet.
+    """
+
+    steps: list[TraceStep] = field(default_factory=list)
+    before: list[int] = field(default_factory=list)
+    reached: dict[str, int] = field(default_factory=dict)
+    ends: list[int] = field(default_factory=list)
+    asked: list[ConntrackLookup] = field(default_factory=list)
+    commits: set[int] = field(default_factory=set)
+    zone: int = 0
+    translations: list[Translation] = field(default_factory=list)
+    arrived: dict[str, dict[str, str]] = field(default_factory=dict)
+    exits: dict[str, list[Exit]] = field(default_factory=dict)
+    crossings: dict[int, Crossing] = field(default_factory=dict)
+    unresolved: list[str] = field(default_factory=list)
+
+    def way_to(self, step: int) -> list[int]:
+        """The steps up to this one, in order."""
+        steps = []
+        while step >= 0:
+            steps.append(step)
+            step = self.before[step]
+        return steps[::-1]
+
+    def arrive(self, end: str, exit_: Exit, fields: dict[str, str]) -> None:
+        """Record that a copy of the packet with these header fields was sent to an end."""
+        self.reached.setdefault(end, exit_.step)
+        self.arrived.setdefault(end, fields)
+        self.exits.setdefault(end, []).append(exit_)
+
+    def register(self, bits: Bits, step: int) -> int:
+        """Return the value that the flows up to a step last wrote to a register or matched in it."""
+        while step >= 0:
+            value = _register_value(bits, (*reversed(self.steps[step].actions), self.steps[step].match))
+            if value is not None:
+                return value
+            step = self.before[step]
+        return 0
+
+
+_NUMBER = r"(0x[0-9a-f]+|\d+)"
+_MATCH = re.compile(rf"(?:^|,)(reg\d+)={_NUMBER}(?:/{_NUMBER})?")
+_SET_FIELD = re.compile(rf"set_field:{_NUMBER}(?:/{_NUMBER})?->(reg\d+)$")
+_LOAD = re.compile(rf"load:{_NUMBER}->(reg\d+)\[(?:(\d+)(?:\.\.(\d+))?)?\]$")
+"""A trace prints a write to a register in either of these two forms (ovs-actions(7))."""
+
+_ALL_BITS = "0xffffffff"
+
+
+def _register_value(bits: Bits, texts: Iterable[str]) -> int | None:
+    for text in texts:
+        for name, value, mask in _register_uses(text) if bits.field.name in text else ():
+            if name == bits.field.name and mask & bits.mask == bits.mask:
+                return (value & bits.mask) >> bits.offset
+    return None
+
+
+def _register_uses(text: str) -> Iterator[tuple[str, int, int]]:
+    """Return the name, the value and the mask of each register in a match or an action."""
+    for name, value, mask in _MATCH.findall(text):
+        yield name, int(value, 0), int(mask or _ALL_BITS, 0)
+    for value, mask, name in _SET_FIELD.findall(text):
+        yield name, int(value, 0), int(mask or _ALL_BITS, 0)
+    for value, name, first, last in _LOAD.findall(text):
+        low, high = int(first or 0), int(last or first or 31)
+        yield name, int(value, 0) << low, (2 << high) - (1 << low)
