@@ -124,7 +124,7 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
     for floating_range in router.floating:
         yield _asked(floating_range)
     for source in router.sources:
-        yield from _heard(source)
+        yield from source_flows(source)
 
 
 def to_floating(version: int, address: int) -> list[Action]:
@@ -155,7 +155,8 @@ def _asked(floating_range: FloatingRange) -> Flow:
     return flow(FLOATING, priority, match, actions, FLOATING_KNOWN, cookie=cookie(floating_range.owner))
 
 
-def _heard(source: FloatingSource) -> Iterator[Flow]:
+def source_flows(source: FloatingSource) -> Iterator[Flow]:
+    """Return the flows of table gateway that learn from the announcements and the replies of one MAC."""
     version = _VERSIONS[source.version]
     address, length = source.prefix
     bits = version.address.bits

@@ -125,8 +125,8 @@ def noting(hop: NextHop, asked: Template) -> Iterator[Flow]:
     """Flows of table gateway that learn the next hop's MAC. asked: how the gateway answers ARP."""
     mark, about = cookie(hop.owner), _about(hop)
     address, gateway_mac = hop.gateway
-    for_us, for_all = _HEARD[hop.version]
-    yield for_us(mark, **about, gateway_mac=gateway_mac)
+    _, for_all = _HEARD[hop.version]
+    yield reply_flow(hop)
     yield for_all(mark, **about)
     if hop.version == 6:
         yield _NO_TARGET(mark, port=hop.ofport, network=hop.tag, address=hop.address)
@@ -139,14 +139,24 @@ def noting_outer(hop: NextHop, asked: Template, address: int, mark: int) -> Flow
     return asked(mark, **_about(hop), gateway_mac=hop.gateway[1], gateway=address)
 
 
+def reply_flow(hop: NextHop) -> Flow:
+    """Return the flow of table gateway that receives the next hop's replies to the gateway."""
+    for_us, _ = _HEARD[hop.version]
+    return for_us(cookie(hop.owner), **_about(hop), gateway_mac=hop.gateway[1])
+
+
+def learned_cookie(hop: NextHop) -> int:
+    """Return the cookie of the flows that contain the next hop's learned MAC."""
+    return cookie(Owner(hop.owner.topology, f"{hop.owner.entity}/{hop.mac:x}"), LEARNED_RULE)
+
+
 def _about(hop: NextHop) -> dict[str, int]:
-    learned = cookie(Owner(hop.owner.topology, f"{hop.owner.entity}/{hop.mac:x}"), LEARNED_RULE)
     return {
         "port": hop.ofport,
         "network": hop.tag,
         "address": hop.address,
         "mac": hop.mac,
-        "learned": learned,
+        "learned": learned_cookie(hop),
     }
 
 

@@ -18,6 +18,7 @@ from openflow_apps.gateway_ping import forgetting
 from openflow_apps.icmp_arp_tcp_replies import NO_ROUTE, PACKET_TOO_BIG, TIME_EXCEEDED, icmp_error
 from openflow_apps.nat import nat_flows, other_host
 from openflow_apps.next_hop import address_words, noting, noting_outer, noting_questions
+from openflow_apps.next_hop_probes import counting_flows
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.nat import SOURCE_RULE
 from vswitchctl.model.switch import NextHop, RoutedNetwork, Switch, SwitchNat, SwitchRouter
@@ -341,7 +342,7 @@ class Routing:
         *(FLOATING, FLOATING_LEARNED, FLOATING_KNOWN),
         *(NAT_OUT, NAT_OUT_DONE, NAT_IN, NAT_IN_DONE),
     )
-    reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "nats")
+    reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "next_hop_probes", "nats")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.TIME_EXCEEDED: time_exceeded,
@@ -361,6 +362,7 @@ class Routing:
                 yield template(mark)
         for hop in switch.next_hops:
             yield from noting(hop, _ARP_OF_NEXT_HOP)
+        yield from counting_flows(switch.next_hop_probes)
         if any(router.floating for router in switch.routers):
             yield from floating_known(switch.owner)
         for router in switch.routers:

@@ -154,6 +154,7 @@ class TopologyCompiler:
             tunnels=self._tunnels(layout.name, wiring),
             uplinks=frozenset(one.device for one in wiring.uplinks),
             answered=answered(bare, heard),
+            next_hop_probes=tuple(probe for switch in bare for probe in switch.next_hop_probes),
             lan_uplinks=self._lan_uplinks(layout, wiring),
             services=self._services.compile(layout, wiring.services),
             meters={name: {meter.id: meter.value for meter in found} for name, found in metered.items()},
@@ -344,6 +345,7 @@ class Compiler:
             ends=ends,
             uplinks=frozenset[str]().union(*(part.uplinks for part in parts)),
             answered=frozenset[AnsweredGateway]().union(*(part.answered for part in parts)),
+            next_hop_probes=tuple(probe for part in parts for probe in part.next_hop_probes),
             lan_uplinks={key: pair for part in parts for key, pair in part.lan_uplinks.items()},
             services={name: spec for part in parts for name, spec in part.services.items()},
         )

@@ -92,7 +92,7 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
         mac = mac_number(macs.get(route.via) or topology.next_hop_mac(network, route.via))
         if mac not in seen:
             seen.add(mac)
-            asks = via.version, int(via), int(_gateway_of(topology, network, via))
+            asks = via.version, int(via), int(gateway_of(topology, network, via))
             asked = None if route.via in macs else asks
             for uplink in uplinks_of(topology, network):
                 yield OutsideHop(mac, uplink, Owner(topology.name, f"routers/{name}"), asked)
@@ -123,7 +123,8 @@ def _allowed(topology: Topology, network: str) -> frozenset[AnyAddress]:
     )
 
 
-def _gateway_of(topology: Topology, network: str, via: AnyAddress) -> AnyAddress:
+def gateway_of(topology: Topology, network: str, via: AnyAddress) -> AnyAddress:
+    """Return the gateway of the subnet that contains a next hop."""
     subnets = routed_subnets(topology.networks[network])
     return next(gateway for subnet, gateway in subnets.items() if via in subnet)
 

@@ -14,6 +14,7 @@ from vswitchctl.compiler.kept_macs import KeptMacs
 from vswitchctl.compiler.kept_ports import CoveredPorts, Kept
 from vswitchctl.compiler.nat import hops_by_router, outer_hops
 from vswitchctl.compiler.network_services import service_end, switch_service
+from vswitchctl.compiler.next_hop_probes import NextHopProbes
 from vswitchctl.compiler.routing import OutsideHop, outside_hops
 from vswitchctl.compiler.switch_plan import KeptLayout, Numbered, Site, SwitchPlan
 from vswitchctl.compiler.wiring import VlanPorts, Wiring
@@ -117,6 +118,7 @@ class _Switches:
         for port in ports:
             self.ports[port.bridge].append(port)
             self.ofports[port.bridge, port.towards] = port.ofport
+        self.probes = NextHopProbes(plan, self.ofports)
 
     def network(self, name: str) -> None:
         plan, paths = self.plan, self.plan.paths[name]
@@ -176,6 +178,7 @@ class _Switches:
             lan_watches=tuple(self.plan.lans.watches(name, self.ofports)),
             services=tuple(sorted(self.services[name], key=lambda service: service.tag)),
             nats=tuple(self.plan.nats.at(name, hops_by_router(self.nat_hops[name]))),
+            next_hop_probes=self.probes.of_bridge(name),
         )
 
     def _macs(self, network: str, paths: Forwarding, bridges: Iterable[str]) -> None:
@@ -191,6 +194,7 @@ class _Switches:
         }
         known = list(behind.values())
         self._next_hops(network, outside, paths)
+        self.probes.add_network(network, outside, self.next_hops)
         for hop in outer_hops(self.topology, network):
             switch = paths.attached.get(hop.end)
             ofport = self.ofports.get((switch or "", hop.end))

@@ -9,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from vswitchctl.model.bond import BondState
 from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.host_device import DeviceUse
 from vswitchctl.model.queue import QueuesSpec
+
+if TYPE_CHECKING:  # That module imports this module.
+    from vswitchctl.model.switch import NextHopProbe
 
 OWNER_PREFIX = "vswitchctl:"
 OWNER_KEY = "vswitchctl"
@@ -467,6 +470,7 @@ class DesiredState:
     answered: gateways on physical LANs that this host answers for. lan_uplinks: port -> bridge and uplink, in
     order, and their topology, of uplinks to LANs of several hosts.
     faults: topology -> why it does not compile. Such a topology is held as it is (`reconcile/held.py`).
+    next_hop_probes: the next hops that this host checks for its health.
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)
@@ -484,6 +488,7 @@ class DesiredState:
     lan_uplinks: dict[PortKey, tuple[str, str, str]] = field(default_factory=dict)
     services: Mapping[str, ServiceSpec] = field(default_factory=dict)
     faults: Mapping[str, str] = field(default_factory=dict)
+    next_hop_probes: tuple[NextHopProbe, ...] = ()
 
     def answers_for(self, topology: str, network: str) -> bool:
         """Whether this host answers for a network's gateway on its physical LAN."""

@@ -370,6 +370,30 @@ class NextHop:
 
 
 @dataclass(frozen=True, slots=True)
+class NextHopProbe:
+    """A next hop of a router, and the port through which this bridge checks that the next hop replies.
+
+    `owner` is the router. `gateway` is the source of the requests, as (address, MAC). `end` is the uplink or
+    the endpoint at which the next hop is, and `ofport` is the port that leads there, or 0 if that port does
+    not exist. A virtual IP has no `end`, and its requests are flooded. `mac` is the declared MAC, or 0.
+    `learned` is set if the bridge learns the MAC from an uplink. `sources` may announce the address.
+    """
+
+    bridge: str
+    owner: Owner
+    network: str
+    tag: int
+    version: int
+    address: int
+    gateway: tuple[int, int]
+    end: str = ""
+    ofport: int = 0
+    mac: int = 0
+    learned: NextHop | None = None
+    sources: tuple[FloatingSource, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class SwitchRouter:
     """A router, where packets enter its networks. number: 32 bits, made of its name alone."""
 
@@ -561,3 +585,4 @@ class Switch:
     services: tuple[SwitchService, ...] = ()
     nats: tuple[SwitchNat, ...] = ()
     tunnel_guard: TunnelGuard | None = None
+    next_hop_probes: tuple[NextHopProbe, ...] = ()

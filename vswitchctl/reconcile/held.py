@@ -84,6 +84,10 @@ def with_held(
         tunnels=_select(last.tunnels, ports.__contains__) | desired.tunnels,
         lan_uplinks=_select(last.lan_uplinks, ports.__contains__) | desired.lan_uplinks,
         answered=desired.answered | {gateway for gateway in last.answered if gateway.bridge in bridges},
+        next_hop_probes=(
+            *desired.next_hop_probes,
+            *(probe for probe in last.next_hop_probes if probe.bridge in bridges),
+        ),
         services={**services, **desired.services},
     )
 

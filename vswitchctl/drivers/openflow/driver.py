@@ -149,6 +149,11 @@ class OpenFlowDriver:
         with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
             return FlowDump(everything(channel, self._limits.silence, tables))
 
+    def dump_of(self, bridge: str, cookies: Collection[int]) -> FlowDump:
+        """As `dump`, for the flows with these cookies. At least one cookie is needed. Raises Unreachable."""
+        with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
+            return FlowDump(flows_of(channel, cookies, self._limits.silence))
+
     def read_of(self, bridge: str, cookies: Collection[int], timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
         """The bridge's flows with these cookies, at a cost by their number alone. Raises Unreachable."""
         if not cookies:

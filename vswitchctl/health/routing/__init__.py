@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from vswitchctl.health.observer import HealthSources, Observer
+from vswitchctl.health.routing.next_hops import observe_next_hops
 
 
 def observers(sources: HealthSources) -> list[Observer]:
     """Return the observers of this package."""
-    return []
+    return [Observer(("next-hop",), partial(observe_next_hops, sources.loop))]

@@ -62,6 +62,7 @@ def united(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
         remarks={owner: remark for one in every for owner, remark in one.remarks.items()},
         tunnels={key: ends for one in every for key, ends in one.tunnels.items()},
         lan_uplinks={key: ends for one in every for key, ends in one.lan_uplinks.items()},
+        next_hop_probes=tuple(probe for one in every for probe in one.next_hop_probes),
         answered=here.answered.union(*(one.answered for one in every)),
     )
 

@@ -1,0 +1,70 @@
+"""Probes that check whether a next hop is alive, and the flows of table gateway that count its replies.
+
+A probe is the ARP request or neighbour solicitation with which the daemon also resolves a next hop. It passes
+table lan_to, which removes the gateway's address on a LAN of several hosts. The replies are counted, and not
+sent to the daemon. Therefore a tenant that exhausts its share of packet-ins cannot cause a false alarm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from openflow_apps.floating import source_flows
+from openflow_apps.icmp_arp_tcp_replies import who_has
+from openflow_apps.next_hop import reply_flow
+from vswitchctl.model.flow import Flow
+from vswitchctl.model.state import Owner
+from vswitchctl.model.switch import NextHopProbe
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.encode import Match, Template, Var
+from vswitchctl.pipeline.punt import PacketOut, continue_in
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
+from vswitchctl.pipeline.tables import FLOOD, GATEWAY, OUTPUT
+
+COUNTED = 92
+"""The priority in table gateway. It is below the flows that learn virtual IPs, and above the flows for all
+other frames to a gateway, which would drop these replies as well."""
+
+_TO_GATEWAY: Match = {NETWORK: Var("network"), f.ETH_DST: Var("gateway_mac")}
+_REPLY: dict[int, Match] = {
+    4: {f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_SPA: Var("address")},
+    6: {
+        f.ETH_TYPE: f.ETH_TYPE_IPV6,
+        f.IP_PROTO: f.PROTO_ICMPV6,
+        f.ICMPV6_TYPE: f.ICMPV6_NA,
+        f.ICMPV6_CODE: 0,
+        f.ND_TARGET: Var("address"),
+    },
+}
+_COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for version, reply in _REPLY.items()}
+
+
+def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
+    """Return a flow for each next hop with a declared MAC. The other next hops have flows that learn it."""
+    return iter(dict.fromkeys(_counting_flow(probe) for probe in probes if probe.mac))
+
+
+def _counting_flow(probe: NextHopProbe) -> Flow:
+    mark = cookie(Owner(probe.owner.topology, f"networks/{probe.network}"))  # Routers can share a next hop.
+    return _COUNT[probe.version](mark, network=probe.tag, gateway_mac=probe.gateway[1], address=probe.address)
+
+
+def reply_flows(probe: NextHopProbe) -> Iterator[Flow]:
+    """Return the flows whose packet counters rise when the next hop replies."""
+    if probe.learned is not None:
+        yield reply_flow(probe.learned)
+    if probe.mac:
+        yield _counting_flow(probe)
+    for source in probe.sources:
+        yield from source_flows(source)
+
+
+def request(probe: NextHopProbe) -> PacketOut:
+    """Return the request. It goes to the declared MAC if there is one, so a wrong MAC gets no reply."""
+    size = 4 if probe.version == 4 else 16
+    address, mac = probe.gateway
+    frame = who_has(mac.to_bytes(6), address.to_bytes(size), probe.address.to_bytes(size))
+    if probe.mac:
+        frame = probe.mac.to_bytes(6) + frame[6:]
+    return continue_in(OUTPUT if probe.end else FLOOD, frame, {NETWORK: probe.tag, OUT_PORT: probe.ofport})

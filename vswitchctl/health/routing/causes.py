@@ -1,0 +1,16 @@
+"""The causes that can explain a fault of a gateway or of a next hop."""
+
+from __future__ import annotations
+
+from vswitchctl.model.health import host_cause, switch_cause, uplink_cause
+from vswitchctl.model.topology import Topology
+
+
+def host_causes(host: str) -> tuple[str, ...]:
+    """Return the causes for which a host forwards nothing."""
+    return host_cause(host), switch_cause(host)
+
+
+def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]:
+    """Return the causes for which an uplink of a host carries nothing."""
+    return *host_causes(host), uplink_cause(host, topology.name, f"nodes/{uplink}")

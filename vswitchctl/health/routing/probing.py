@@ -1,0 +1,102 @@
+"""Send probes to next hops, and find out from the counters of flows which next hops have replied."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
+
+from openflow_apps.next_hop import learned_cookie
+from openflow_apps.next_hop_probes import reply_flows, request
+from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.errors import Unreachable
+from vswitchctl.health.observer import PROBE_TIMEOUT
+from vswitchctl.model.flow import FlowKey, cookie
+from vswitchctl.model.switch import NextHopProbe
+from vswitchctl.time_scale import scaled
+
+PROBE_INTERVAL: Final = PROBE_TIMEOUT / 4
+POLL_INTERVAL: Final = scaled(0.05)
+
+COUNTER_DELAY: Final = scaled(0.6)
+"""Open vSwitch adds the packets of cached datapath flows to the OpenFlow counters at least every 500 ms
+(`max-revalidator` in ovs-vswitchd.conf.db(5)). The observer waits this much longer for the last reply."""
+
+Address = tuple[str, str, int, int]
+"""Identifies a next hop by its topology, its network, its IP version and its address."""
+
+
+def address_of(probe: NextHopProbe) -> Address:
+    return probe.owner.topology, probe.network, probe.version, probe.address
+
+
+class _BridgeProbes:
+    """The probes of one bridge that have no reply yet. Each method may raise Unreachable."""
+
+    def __init__(self, openflow: OpenFlowDriver, bridge: str, probes: Collection[NextHopProbe]) -> None:
+        self._openflow, self._bridge = openflow, bridge
+        self.waiting = {probe: tuple(reply_flows(probe)) for probe in probes}
+        self._packets_before, _ = self._read()
+
+    def _read(self) -> tuple[Mapping[FlowKey, int], Collection[int]]:
+        """Return the packet counters of the flows that matter, and the cookies of those flows."""
+        cookies = {cookie(flow.value) for flows in self.waiting.values() for flow in flows}
+        cookies |= {learned_cookie(probe.learned) for probe in self.waiting if probe.learned is not None}
+        flows = list(self._openflow.dump_of(self._bridge, cookies)) if cookies else []
+        return {flow.key: flow.packets for flow in flows}, {cookie(flow.value) for flow in flows}
+
+    def send(self) -> None:
+        self._openflow.send_frames(self._bridge, dict.fromkeys(map(request, self.waiting)))
+
+    def replied(self) -> set[Address]:
+        """Return the next hops that have replied since the first read, and whose MAC the bridge knows."""
+        packets, cookies = self._read()
+        # A pass may replace a flow and reset its counter, so a lower counter also shows a new packet.
+        counted = {key for key, count in packets.items() if count not in (0, self._packets_before.get(key))}
+        return {
+            address_of(probe)
+            for probe, flows in self.waiting.items()
+            if any(flow.key in counted for flow in flows)
+            and (probe.learned is None or learned_cookie(probe.learned) in cookies)
+        }
+
+    def forget(self, addresses: Collection[Address]) -> None:
+        self.waiting = {
+            probe: flows for probe, flows in self.waiting.items() if address_of(probe) not in addresses
+        }
+
+
+def probe_next_hops(
+    probes: Collection[NextHopProbe], openflow_of: Callable[[str], OpenFlowDriver]
+) -> tuple[set[Address], dict[str, Unreachable]]:
+    """Probe all next hops at once. Return those that replied, and the bridges that could not be read."""
+    probes_by_bridge: dict[str, list[NextHopProbe]] = defaultdict(list)
+    for probe in probes:
+        probes_by_bridge[probe.bridge].append(probe)
+    bridges: dict[str, _BridgeProbes] = {}
+    errors: dict[str, Unreachable] = {}
+    for name, own_probes in probes_by_bridge.items():
+        try:
+            bridges[name] = _BridgeProbes(openflow_of(name), name, own_probes)
+        except Unreachable as error:
+            errors[name] = error
+    replied: set[Address] = set()
+    began = next_request = time.monotonic()
+    while bridges:
+        now = time.monotonic()
+        if next_request <= now < began + PROBE_TIMEOUT:
+            next_request = now + PROBE_INTERVAL
+            for bridge in bridges.values():
+                bridge.send()
+        time.sleep(POLL_INTERVAL)  # Open vSwitch has no event for a counter that changes.
+        for name, bridge in bridges.items():
+            try:
+                replied |= bridge.replied()
+            except Unreachable as error:
+                errors[name] = error
+            bridge.forget(replied)
+        bridges = {name: bridge for name, bridge in bridges.items() if bridge.waiting and name not in errors}
+        if now >= began + PROBE_TIMEOUT + COUNTER_DELAY:
+            break
+    return replied, errors
