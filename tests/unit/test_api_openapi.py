@@ -73,6 +73,8 @@ OPERATIONS = {
     "list_meters": "GET /meters",
     "list_queues": "GET /queues",
     "list_protections": "GET /protections",
+    "list_health": "GET /health",
+    "get_status": "GET /status",
     "list_doctor": "GET /doctor",
     "list_top": "GET /top",
     "list_tokens": "GET /tokens",

@@ -26,6 +26,7 @@ NOUNS = (
     "groups",
     "qos",
     "routers",
+    "health",
 )
 
 COMMANDS = {
@@ -49,6 +50,7 @@ COMMANDS = {
     "GET /connections": "conns",
     "GET /meters": "meters",
     "GET /queues": "meters --queues",
+    "GET /status": "status",
     "GET /doctor": "doctor",
     "GET /events": "events",
     "GET /top": "top",

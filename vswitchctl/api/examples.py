@@ -11,6 +11,7 @@ from typing import Any, Final
 from pydantic import BaseModel
 
 from vswitchctl.drivers.conntrack.select import Leaving
+from vswitchctl.health.problems import group_faults
 from vswitchctl.model import connection_views as connections
 from vswitchctl.model import noun_views as nouns
 from vswitchctl.model import topology_views, trace, verify, views
@@ -18,9 +19,11 @@ from vswitchctl.model import vm_views as vms
 from vswitchctl.model.access import CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.events import EventKind, EventView, HostEventView
+from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.map_views import MapLink, MapNode, NetworkMap
 from vswitchctl.model.migrations import MigrationView, Outcome, Step, StepView
 from vswitchctl.model.policy import Rule
+from vswitchctl.model.status import StatusView
 from vswitchctl.model.top import TopView
 from vswitchctl.model.topology import Group, Network, Qos, Router, RouterRoute, Topology
 
@@ -68,6 +71,12 @@ DOCUMENT: Final = Topology.model_validate(TOPOLOGY)
 FAILED: Final = nouns.DocumentFindingView(
     severity="error", file="web.yaml", line=10, path="nodes.web1.interfaces.eth0.network",
     message="there is no network 'red-wb'", remedy="did you mean 'red-web'?",
+)  # fmt: skip
+
+NO_CARRIER: Final = HealthView(
+    host="hv1", topology=NAME, entity="nodes/wan", kind="uplink", name="eno1", health=Health.DOWN,
+    reason="uplink eno1 of host hv1 has no carrier", remedy="Check the cable and the port of the switch.",
+    ports=("eno1",), cause="uplink:hv1:web/nodes/wan", blocks=(Blockage(bridge="br-web", port="eno1"),),
 )  # fmt: skip
 
 CHANGE: Final = views.ChangeView(
@@ -281,6 +290,8 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         found="others may write socket /run/vswitchctl/api.sock (mode 0666)",
         remedy="chmod 600 /run/vswitchctl/api.sock",
     ),
+    NO_CARRIER,
+    StatusView(healthy=False, problems=tuple(group_faults([NO_CARRIER])), topologies=1, topologies_in_sync=1),
     EVENT,
     HostEventView(host="hv1", **dict(EVENT)),
     TopView(

@@ -6,13 +6,12 @@ import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
-from functools import partial
 from typing import Annotated, Final, TypeVar
 
 from fastapi import Query, Request
 
 from vswitchctl.api.access import PREFIX, HostDep, WaitingDep, in_thread
-from vswitchctl.api.fan_out import Peers, is_of_one, located, outcome, parsed, peers_of
+from vswitchctl.api.fan_out import Peers, is_of_one, located, parsed, peers_of
 from vswitchctl.api.host import Host
 from vswitchctl.api.hosts import own_views, read_others
 from vswitchctl.api.noun_router import noun_router
@@ -20,10 +19,10 @@ from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.doctor import hosts as host_checks
 from vswitchctl.doctor.site_status import site_status
-from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
+from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.health.other_hosts import missing_host, silent_host
 from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.health import HealthView, PartKind
+from vswitchctl.model.health import Health, HealthView, PartKind
 from vswitchctl.model.hosts import Question, StoredHost
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.status import StatusView
@@ -63,25 +62,17 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     with suppress(Unreachable):  # Doctor reports a database that was never read.
         known, intent = peers.known(), host.store.read()
     others = known.keys() - {host.name} if all_hosts else set()
-    named = {name for stored in intent.values() for name in stored.hosts} if all_hosts else set()
-    ask = partial(_ask, peers, others)
-    asked_at = time.time()
-    health_replies, part_replies, host_replies = ask("/health"), ask("/topologies:parts"), ask("/hosts")
+    health_replies, part_replies = _ask(peers, others, "/health"), _ask(peers, others, "/topologies:parts")
+    health = [*host.health.views(), *_health_of_others(health_replies)]
+    if all_hosts:
+        named_hosts = {name for stored in intent.values() for name in stored.hosts}
+        health += map(missing_host, sorted(named_hosts - known.keys() - {host.name}))
+    else:
+        intent = {name: stored for name, stored in intent.items() if stored.concerns(host.name)}
 
-    health = [*host.health.views(), *map(missing_host, sorted(named - known.keys() - {host.name}))]
-    silent_hosts = set()
-    for other, reply in health_replies.items():
-        result = outcome(partial(parsed, reply, HealthView))
-        health += [silent_host(other, result)] if isinstance(result, VswitchctlError) else result
-        if isinstance(result, VswitchctlError) and not isinstance(result, NotFound):
-            silent_hosts.add(other)
-
-    # Doctor runs after the health is known, so that it uses the cached results and skips the silent hosts.
-    doctor_replies = _ask(peers, others - silent_hosts, "/doctor", DOCTOR_TIMEOUT)
-    findings = [*located(host.doctor(), host.name), *_results(doctor_replies, FindingView)]
-    if others - silent_hosts:
-        host_views = (*own_views(host, known), *read_others(known, host_replies))
-        findings += host_checks.findings(host_views, asked_at, time.time())
+    # On a host that is down, or whose switch is down, doctor would only confirm that after long timeouts.
+    stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
+    findings = _diagnose(host, peers, known, {host.name, *others} - stopped)
     parts = [*host.inventory.parts(), *_results(part_replies, PartView)] if intent else []
     reported = {(part.topology, part.host) for part in parts}
     silent_topologies = {
@@ -90,6 +81,47 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
         if all_hosts and any((name, other) not in reported for other in stored.hosts - {host.name})
     }
     return site_status(health, intent, parts, findings, silent_topologies)
+
+
+def _health_of_others(replies: Mapping[str, Future[Reply]]) -> Iterator[HealthView]:
+    for host, reply in replies.items():
+        try:
+            yield from parsed(reply, HealthView)
+        except VswitchctlError as error:
+            yield silent_host(host, error)
+
+
+def _diagnose(
+    host: Host, peers: Peers, known: Mapping[str, StoredHost], hosts: set[str]
+) -> list[FindingView]:
+    """Run doctor on these hosts, and compare their databases and clocks."""
+    others = hosts - {host.name}
+    asked_at = time.time()
+    doctor_replies, host_replies = (
+        _ask(peers, others, "/doctor", DOCTOR_TIMEOUT),
+        _ask(peers, others, "/hosts"),
+    )
+    findings: list[FindingView] = []
+    if host.name in hosts:
+        findings += located(host.doctor(), host.name)
+    if others:
+        views = [*(own_views(host, known) if host.name in hosts else ()), *read_others(known, host_replies)]
+        findings += host_checks.findings(views, asked_at, time.time())
+    for other, reply in doctor_replies.items():
+        try:
+            findings += parsed(reply, FindingView)
+        except VswitchctlError as error:
+            findings.append(
+                FindingView(
+                    host=other,
+                    area="daemon",
+                    check="doctor",
+                    level="error",
+                    found=f"the checks of host {other} did not finish: {error.message}",
+                    remedy=f"Run this command on host {other}: vswitchctl doctor",
+                )
+            )
+    return findings
 
 
 def _ask(

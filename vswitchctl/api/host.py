@@ -23,6 +23,7 @@ from vswitchctl.inventory.switch_state import SwitchStateService
 from vswitchctl.migration.outgoing import ConnectionSender
 from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.health import is_switch_stopped
 from vswitchctl.operations.cluster import Everywhere
 from vswitchctl.operations.local import Operations
 from vswitchctl.pipeline.app import App
@@ -58,7 +59,7 @@ class Host:
         log: AclLog,
         appctl: Unixctl,
         instruments: Instruments | None = None,
-        doctor: Callable[[], tuple[FindingView, ...]] = tuple,
+        doctor: Callable[[bool], tuple[FindingView, ...]] = lambda _: (),
         here: Database | None = None,
         peers: Peers | None = None,
         hand_over: Callable[[str, str, str], None] = lambda *_: None,
@@ -103,8 +104,10 @@ class Host:
 
     def doctor(self) -> tuple[FindingView, ...]:
         """Diagnose this host; a check that could not run is a finding, too."""
-        found = (*health_findings(self.health.views()), *self._doctor())
-        if self._loop_lock.hang() is not None:  # The remaining checks use the drivers of the loop.
+        health = self.health.views()
+        switch_stopped = is_switch_stopped(health)
+        found = (*health_findings(health), *self._doctor(switch_stopped))
+        if switch_stopped or self._loop_lock.hang() is not None:  # The remaining checks use the drivers.
             return found
         try:
             found = (*found, *protection_findings(self.protections.views()))

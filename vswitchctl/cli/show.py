@@ -1,4 +1,4 @@
-"""show: list objects by noun, with their status and why one is not in sync."""
+"""show: list objects by noun, with their sync status, their health, and the reasons for both."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ from vswitchctl.cli.common.output import console, print_json, print_table, print
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
+    from vswitchctl.cli.common.client import Client
+    from vswitchctl.cli.show_health import HealthIndex
+    from vswitchctl.model.health import HealthView
     from vswitchctl.model.topology import Qos
-    from vswitchctl.model.topology_views import TopologyDetail
     from vswitchctl.model.views import TopologyView, View
 
 
@@ -32,6 +34,7 @@ class Noun(StrEnum):
     ROUTERS = "routers"
     GROUPS = "groups"
     QOS = "qos"
+    HEALTH = "health"
 
 
 def _generation(view: TopologyView) -> object:
@@ -42,18 +45,21 @@ def _generation(view: TopologyView) -> object:
 
 
 COLUMNS: dict[Noun, str] = {
-    Noun.TOPOLOGIES: "name status generation nodes networks links description",
-    Noun.HOSTS: "name status address reachable labels version applied datapath ovs flows last_sync_took",
-    Noun.BRIDGES: "name status topology kind datapath ports flows",
-    Noun.PORTS: "bridge port no status type members topology entity",
-    Noun.LINKS: "a b status kind cost topology devices",
+    Noun.TOPOLOGIES: "name status health generation nodes networks links description",
+    Noun.HOSTS: (
+        "name status health address reachable labels version applied datapath ovs flows last_sync_took"
+    ),
+    Noun.BRIDGES: "name status health topology kind datapath ports flows",
+    Noun.PORTS: "bridge port no status health type members topology entity",
+    Noun.LINKS: "a b status health kind cost topology devices",
     Noun.TENANTS: "name status topology endpoints networks namespaces",
-    Noun.NETWORKS: "name status topology tenant tag endpoints subnets gateway",
-    Noun.ROUTERS: "name status topology tenant networks gateways routes",
+    Noun.NETWORKS: "name status health topology tenant tag endpoints subnets gateway",
+    Noun.ROUTERS: "name status health topology tenant networks gateways routes",
     Noun.GROUPS: "name topology tenant members acls source",
     Noun.QOS: "name topology limits interfaces source",
+    Noun.HEALTH: "kind name health topology entity",
 }
-"""Each is a field of the view, unless CELLS has it."""
+"""Each column is a field of the view or an entry of CELLS. The column `health` comes from GET /health."""
 
 CELLS: dict[tuple[Noun, str], Callable[[Any], object]] = {
     (Noun.TOPOLOGIES, "generation"): _generation,
@@ -76,7 +82,7 @@ CELLS: dict[tuple[Noun, str], Callable[[Any], object]] = {
 MAX_NAMED = 3
 """Views with the same reason that get a line each."""
 
-WHERE_ANY = frozenset({"addresses", "labels", "members"})
+WHERE_ANY = frozenset({"addresses", "health", "labels", "members"})
 """Columns that are left out where they would be empty."""
 
 
@@ -98,14 +104,62 @@ def show(
         raise UserError(f"{given}only 'show topology' takes a name", "vswitchctl show topology NAME")
     with context.client(ctx) as client:
         if name is not None:
-            detail = client.topology(name)
-            print_json(detail) if json else _print_detail(detail)
-            return
-        views = client.list(f"/{noun}", _view_of(noun))
-    if json:
-        print_json(views)
+            _show_topology(client, name, json)
+        elif noun is Noun.HEALTH:
+            _show_health(client, json)
+        else:
+            _show_list(client, noun, json)
+
+
+def _show_list(client: Client, noun: Noun, json: bool) -> None:
+    views = client.list(f"/{noun}", _view_of(noun))
+    has_health = "health" in COLUMNS[noun].split()
+    index = _health_index(client) if has_health and views else None
+    health = [index.health_of(view) if index else None for view in views]
+    if not json:
+        _print_views(noun, views, health, f"no {noun.value}")
     else:
-        _print_views(noun, views, f"no {noun.value}")
+        print_json(list(map(_with_health, views, health)) if has_health else views)
+
+
+def _show_topology(client: Client, name: str, json: bool) -> None:
+    detail = client.topology(name)
+    index = _health_index(client)
+    health = index.health_of(detail.view)
+    entity_health = [index.health_of(entity, name) for entity in detail.entities]
+    if json:
+        entities = list(map(_with_health, detail.entities, entity_health))
+        print_json({**dict(detail), "view": _with_health(detail.view, health), "entities": entities})
+        return
+    _print_views(Noun.TOPOLOGIES, [detail.view], [health], "")
+    console().print()
+    columns = "entity status health addresses source"
+    _print_views(Noun.TOPOLOGY, detail.entities, entity_health, "no entities", columns)
+
+
+def _show_health(client: Client, json: bool) -> None:
+    from vswitchctl.model.health import HealthView
+
+    parts = client.list("/health", HealthView)
+    if json:
+        print_json(parts)
+    else:
+        _print_views(Noun.HEALTH, parts, parts, "no parts")
+
+
+def _health_index(client: Client) -> HealthIndex:
+    from vswitchctl.cli.show_health import HealthIndex
+
+    return HealthIndex(client.health_if_known())
+
+
+def _with_health(view: View, health: HealthView | None) -> dict[str, object]:
+    """Return the fields of the view, together with its health."""
+    return {
+        **view.model_dump(mode="json"),
+        "health": None if health is None else health.health,
+        "health_reason": "" if health is None else health.reason,
+    }
 
 
 def _view_of(noun: Noun) -> type[View]:
@@ -132,19 +186,24 @@ def _view_of(noun: Noun) -> type[View]:
     return kinds[noun]
 
 
-def _print_views(noun: Noun, views: Sequence[Any], nothing: str, names: str = "") -> None:
-    """names: of the columns, in place of the noun's."""
+def _print_views(
+    noun: Noun, views: Sequence[Any], health: Sequence[HealthView | None], nothing: str, names: str = ""
+) -> None:
+    """Print a table. `health` has an item for each view, and `names` overrides the columns of the noun."""
     if not views:
         console(err=True).print(nothing)
         return
     columns = {
-        name: [_cell(CELLS.get((noun, name), attrgetter(name))(view)) for view in views]
+        name: [_cell(part and part.health) for part in health]
+        if name == "health"
+        else [_cell(CELLS.get((noun, name), attrgetter(name))(view)) for view in views]
         for name in (names or COLUMNS[noun]).split()
     }
     columns = {name: cells for name, cells in columns.items() if name not in WHERE_ANY or any(cells)}
     headers, rows = [name.replace("_", " ").upper() for name in columns], zip(*columns.values(), strict=True)
     print_views(headers, rows, views) if hasattr(views[0], "host") else print_table(headers, rows)
     _print_reasons(views)
+    _print_health_reasons(health)
     for view in views:
         if getattr(view, "confirm_by", None) is not None:
             console().print(
@@ -159,7 +218,7 @@ def _print_reasons(views: Sequence[Any]) -> None:
 
     alike: dict[tuple[str, str], list[str]] = {}
     for view in views:
-        if getattr(view, "reason", ""):
+        if hasattr(view, "status") and view.reason:
             label = getattr(view, "entity", None) or view.name
             alike.setdefault((view.status, view.reason), []).append(label)
     terminal = console()
@@ -170,11 +229,13 @@ def _print_reasons(views: Sequence[Any]) -> None:
             terminal.print(Text.assemble((label, "bold"), more, status_text(status), f": {reason}"))
 
 
-def _print_detail(detail: TopologyDetail) -> None:
-    view = detail.view
-    _print_views(Noun.TOPOLOGIES, [view], "")
-    console().print()
-    _print_views(Noun.TOPOLOGY, detail.entities, "no entities", "entity status addresses source")
+def _print_health_reasons(health: Sequence[HealthView | None]) -> None:
+    """Print the reason of each fault once."""
+    from rich.text import Text
+
+    faults = {(part.health, part.reason): None for part in health if part and part.is_fault and part.reason}
+    for state, reason in faults:
+        console().print(Text.assemble(status_text(state), f": {reason}"))
 
 
 def _limits(profile: Qos) -> str:

@@ -92,15 +92,19 @@ class Doctor:
         self._store = store
         self._loop = loop
 
-    def __call__(self) -> tuple[FindingView, ...]:
-        """Diagnose this host; a check that could not run is a finding, too."""
+    def __call__(self, switch_stopped: bool = False) -> tuple[FindingView, ...]:
+        """Diagnose this host. With `switch_stopped`, skip the checks that would wait for ovs-vswitchd."""
         loop = self._loop
+        if switch_stopped:
+            return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
         try:
             with loop.lock:  # This waits until the current pass ends or is reported as hanging.
                 pass
         except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
-            return *hang_findings(loop), *compile_findings(loop), *diagnose_alone(self._settings, "")
-        return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
+            host_findings = diagnose_alone(self._settings, "", has_health=True)
+            return *hang_findings(loop), *compile_findings(loop), *host_findings
+        host_findings = (*self._host_findings(), *self._refused(), *self._full())
+        return *host_findings, *compile_findings(loop), *hang_findings(loop)
 
     def _host_findings(self) -> tuple[FindingView, ...]:
         loop = self._loop
@@ -111,7 +115,7 @@ class Doctor:
             {uri: domains.silent.get(uri, "") for uri in self._settings.libvirts}, domains.domains,
         )  # fmt: skip
         facts = host_facts(self._settings, reads, "", ping_hosts=False)
-        return *findings(facts, has_health=True), *self._refused(), *self._full()
+        return findings(facts, has_health=True)
 
     @property
     def _settings(self) -> Settings:
@@ -159,13 +163,13 @@ class Doctor:
         )
 
 
-def diagnose_alone(settings: Settings, daemon: str) -> tuple[FindingView, ...]:
-    """Findings without a daemon. daemon: why there is none."""
+def diagnose_alone(settings: Settings, daemon: str, *, has_health: bool = False) -> tuple[FindingView, ...]:
+    """Diagnose the host without the daemon's drivers. `daemon` is the reason why no daemon replies, if so."""
     with ExitStack() as stack:
         reads = _alone(settings, stack)
-        return *findings(host_facts(settings, reads, daemon)), *protection_findings(
-            _protections_alone(settings, reads)
-        )
+        facts = host_facts(settings, reads, daemon, ping_hosts=not has_health)
+        protections = _protections_alone(settings, reads)
+        return *findings(facts, has_health=has_health), *protection_findings(protections)
 
 
 def _protections_alone(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:

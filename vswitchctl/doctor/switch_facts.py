@@ -26,7 +26,7 @@ COLUMNS = {
 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
     """Raises nothing: the facts name what does not answer."""
-    appctl = Unixctl(rundir)
+    appctl = Unixctl(rundir, SECONDS)
     vswitchd, connections = "", None
     try:
         appctl("version")

@@ -11,6 +11,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
 from vswitchctl.health.observer import HealthSources, HostSnapshot, Observer
 from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 
 SWITCH_TIMEOUT: Final = scaled(2.5)
@@ -45,30 +46,41 @@ def _observe_host(
 
 
 def _observe_switch(sources: HealthSources, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    """Return the health of Open vSwitch, and repeat it without a name for each bridge that depends on it."""
+    switch = _switch_health(sources, snapshot)
+    yield switch
+    for name, bridge in snapshot.last_pass.desired.ovs.bridges.items():
+        if _is_local(sources, name):
+            fields = {"topology": bridge.owner.topology, "entity": bridge.owner.entity}
+            yield switch.model_copy(update={**fields, "name": "", "ports": (), "blocks": ()})
+
+
+def _switch_health(sources: HealthSources, snapshot: HostSnapshot) -> HealthView:
     host, settings = snapshot.host, sources.settings()
     switch = partial(HealthView, kind="switch", name="Open vSwitch", cause=switch_cause(host))
-    start = f"On host {host}, {start_remedy(settings.ovs_remote)}"
     try:
         Unixctl(settings.ovs_rundir, SWITCH_TIMEOUT)("version")
     except Unreachable as error:
         ports = [key for key in snapshot.last_pass.desired.ovs.ports if _is_local(sources, key.bridge)]
-        yield switch(
+        return switch(
             health=Health.DOWN,
             reason=f"ovs-vswitchd is stopped on host {host}, so its bridges forward no new traffic"
             f" ({error.message})",
-            remedy=f"{start}. If the process exists but does not reply, end it first.",
+            remedy=f"If the process exists but hangs, end it. Then {_start_command(host, settings)}",
             ports=tuple(key.name for key in ports),
             blocks=tuple(Blockage(bridge=key.bridge, port=key.name) for key in ports),
         )
-        return
     if sources.loop.ovs.connected:
-        yield switch(health=Health.OK)
-    else:
-        yield switch(
-            health=Health.DEGRADED,
-            reason=f"ovsdb-server does not reply on host {host}. Traffic continues, but no port can change",
-            remedy=start,
-        )
+        return switch(health=Health.OK)
+    return switch(
+        health=Health.DEGRADED,
+        reason=f"ovsdb-server does not reply on host {host}, so traffic continues but no port can change",
+        remedy=f"If the process exists but hangs, end it. Then {_start_command(host, settings)}",
+    )
+
+
+def _start_command(host: str, settings: Settings) -> str:
+    return start_remedy(settings.ovs_remote).replace("start it:", f"start it on host {host}:", 1)
 
 
 def _is_local(sources: HealthSources, bridge: str) -> bool:

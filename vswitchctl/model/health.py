@@ -73,7 +73,10 @@ class HealthView(OnHost):
     topology: str = Field("", description="Empty if the part belongs to the host and not to a topology.")
     entity: str = Field("", description="The entity of the topology that declares the part: 'nodes/rack'.")
     kind: PartKind
-    name: str = Field(description="The name of the part, such as a device name or an IP address.")
+    name: str = Field(
+        description="The name of the part, such as a device name or an IP address. It is empty if the "
+        "view stands for several parts, or repeats the health of Open vSwitch for a bridge."
+    )
     health: Health
     reason: str = Field("", description="What the daemon observed. It is set unless the health is 'ok'.")
     remedy: str = Field("", description="What to do about a fault.")
@@ -98,6 +101,11 @@ def worst_health(views: Iterable[HealthView]) -> HealthView | None:
     """Return the first of the views with the worst health, or None if there are no views."""
     order = list(Health)
     return min(views, key=lambda view: order.index(view.health), default=None)
+
+
+def is_switch_stopped(views: Iterable[HealthView]) -> bool:
+    """Check whether ovs-vswitchd is stopped. If it hangs, each request to it would wait for a timeout."""
+    return any(view.kind == "switch" and view.health is Health.DOWN for view in views)
 
 
 def host_cause(host: str) -> str:

@@ -12,7 +12,7 @@ from vswitchctl import __version__
 from vswitchctl.drivers.dnsmasq.instance import service_problems
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.events import EventKind
-from vswitchctl.model.health import Health, HealthView, ReadHealth
+from vswitchctl.model.health import Health, HealthView, ReadHealth, is_switch_stopped
 from vswitchctl.model.state import parse_owner
 from vswitchctl.pipeline.tables import BY_ID
 from vswitchctl.reconcile.loop import Loop
@@ -57,7 +57,7 @@ class Collector:
         """Raises nothing if a switch or database fails: its metrics are missing, and the gauges say so."""
         last, _ = self._loop.current()
         health = self._health(())
-        counts = self._counters.counts()
+        counts = {} if is_switch_stopped(health) else self._counters.counts()
         yield _family(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
         yield from self._topologies(last)
         yield _family(metric_families.HEALTH, _health_rows(health))
@@ -138,7 +138,7 @@ def _health_rows(views: Iterable[HealthView]) -> list[_Row]:
     values = {
         (view.kind, view.topology, view.entity, view.name): _HEALTH_VALUES[view.health]
         for view in views
-        if view.health in _HEALTH_VALUES
+        if view.health in _HEALTH_VALUES and (view.name or view.kind != "switch")
     }
     return sorted(values.items())
 

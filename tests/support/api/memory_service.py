@@ -211,7 +211,7 @@ class MemoryService(DeclaredService):
         self.health = Capability(views=lambda kinds=(): self.health_views)
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
-        self.store = Capability(migrations=lambda: self.migration_views)
+        self.store = Capability(migrations=lambda: self.migration_views, read=MemoryStore(self).read)
         self.switch_state = Capability(
             macs=noted(self.asked, lambda _: self.mac_views),
             connections=noted(self.asked, lambda _: self.connection_views),

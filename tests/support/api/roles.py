@@ -98,6 +98,8 @@ TABLE = {
     "GET /meters": Ask("/meters", V, tenant=200),
     "GET /queues": Ask("/queues", V),
     "GET /protections": Ask("/protections", V),
+    "GET /health": Ask("/health", V, tenant=200),
+    "GET /status": Ask("/status", V),
     "GET /doctor": Ask("/doctor", V),
     "GET /events:latest": Ask("/events:latest", V),
     "GET /events": Ask("/events?format=json", V),

@@ -10,6 +10,7 @@ from typing import Any
 
 from tests.support.api.memory_service import MemoryService
 from vswitchctl.model.connection_views import ConnectionView, EndsView, MacView, MeterView
+from vswitchctl.model.health import HealthView
 from vswitchctl.model.migrations import MigrationView
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
@@ -101,6 +102,12 @@ def fill(service: MemoryService) -> None:
         ),
         "br-blue": (FlowView(bridge="br-blue", table="l2", entity="shared/networks/blue-lan"),),
     }
+    service.health_views = (
+        HealthView(topology="shared", entity="networks/red-lan", kind="dhcp", name="red-lan", health="ok"),
+        HealthView(topology="shared", entity="networks/blue-lan", kind="dhcp", name="blue-lan", health="ok"),
+        HealthView(topology="shared", entity="nodes/wan-blue", kind="uplink", name="blue0", health="ok"),
+        HealthView(kind="libvirt", name="the libvirt of red and blue", health="ok"),
+    )
     service.rule_views = tuple(
         AclRuleView(
             topology="shared",

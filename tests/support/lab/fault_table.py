@@ -3,6 +3,7 @@
 import json
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from prometheus_client.parser import text_string_to_metric_families
@@ -15,6 +16,8 @@ from vswitchctl.time_scale import scaled
 
 REPORT_TIMEOUT = scaled(10.0)
 """status, doctor and the metrics must each report a fault this many seconds after it began."""
+
+POLL_INTERVAL = 0.3
 
 ASKED_HOST = "hv1"
 
@@ -70,36 +73,46 @@ def check_fault(lab, fault):
 
 def read_status(lab, host=ASKED_HOST):
     """Return the output of `status --json`, after checking that the exit code agrees with it."""
-    result = lab.on(host, "vswitchctl", "status", "--json")
+    result = _run_in_any_thread(lab, host, "status", "--json")
     status = json.loads(result.stdout)
     assert result.returncode == (0 if status["healthy"] else 1), result
     return status
 
 
+def _run_in_any_thread(lab, host, *arguments):
+    """Run vswitchctl as a new process. `Lab.on` otherwise uses a fork server, which is not thread-safe."""
+    return lab.on(host, "env", "vswitchctl", *arguments)
+
+
 def _check_reports(lab, fault, began):
-    def metrics_report_it():
-        return [sample for sample in _faulty_samples(lab, fault.host) if sample.labels["kind"] == fault.kind]
+    """Check that each of the three reports shows the fault in time. They are polled concurrently."""
 
-    def doctor_reports_it():
-        return [finding for finding in _doctor_faults(lab) if _has_words(finding["found"], fault)]
+    def status():
+        problems = read_status(lab)["problems"]
+        is_only_problem = [problem["kind"] for problem in problems] == [fault.kind]
+        return is_only_problem and _has_words(problems[0]["reason"], fault) and problems[0][
+            "remedy"
+        ], problems
 
-    problems = []
+    def doctor():
+        findings = _doctor_faults(lab)
+        return any(_has_words(finding["found"], fault) for finding in findings), findings
 
-    def status_reports_it():
-        problems[:] = read_status(lab)["problems"]
-        return [problem["kind"] for problem in problems] == [fault.kind] and _has_words(
-            problems[0]["reason"], fault
-        )
+    def metrics():
+        samples = _faulty_samples(lab, fault.host)
+        return any(sample.labels["kind"] == fault.kind for sample in samples), samples
 
-    waiting = [status_reports_it, metrics_report_it, doctor_reports_it]
-    while waiting:
-        check = waiting[0]
-        if check():
-            waiting.pop(0)
-        seconds = time.monotonic() - began
-        assert seconds < REPORT_TIMEOUT, f"{check.__name__} failed for {seconds:.1f} s; status has {problems}"
-    assert problems[0]["remedy"], problems
-    print(f"{fault.name}: status, doctor and the metrics reported it within {seconds:.1f} s")
+    def wait_for(report):
+        while True:
+            shows_fault, contents = report()
+            seconds = time.monotonic() - began
+            assert seconds < REPORT_TIMEOUT, f"after {seconds:.1f} s, {report.__name__} has {contents}"
+            if shows_fault:
+                return f"{report.__name__} {seconds:.1f} s"
+            time.sleep(POLL_INTERVAL)
+
+    with ThreadPoolExecutor() as threads:
+        print(f"{fault.name}: {', '.join(threads.map(wait_for, (status, doctor, metrics)))}")
 
 
 def _has_words(text, fault):
@@ -107,7 +120,7 @@ def _has_words(text, fault):
 
 
 def _doctor_faults(lab):
-    findings = json.loads(lab.on(ASKED_HOST, "vswitchctl", "doctor", "--json").stdout)
+    findings = json.loads(_run_in_any_thread(lab, ASKED_HOST, "doctor", "--json").stdout)
     return [finding for finding in findings if finding["level"] != "ok"]
 
 

@@ -221,6 +221,22 @@ class Client(Transport):
 
         return self.list("/health", HealthView, faults="true")
 
+    def health_if_known(self) -> tuple[HealthView, ...]:
+        """Return the health of all parts, or nothing if the daemon is of an older release.
+
+        The caller shows the health beside another list, which already reports the hosts that do not reply.
+        """
+        from vswitchctl.model.health import HealthView
+
+        missing_hosts = dict(self._missing)
+        try:
+            return self.list("/health", HealthView)
+        except NotFound:
+            return ()
+        finally:
+            self._missing.clear()
+            self._missing.update(missing_hosts)
+
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result."""
         from vswitchctl.model.verify import VerifyProgress
