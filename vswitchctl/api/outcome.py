@@ -14,16 +14,15 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.operations import wait_for_end
 from vswitchctl.api.problems import operation_problem, problem_response
+from vswitchctl.model.api_limits import MAX_WRITE_WAIT
 from vswitchctl.model.views import OperationState, OperationView
-
-WAIT_MAX = 3600.0
 
 BEGUN: Final = "vswitchctl.begun"
 """Key of an ASGI scope: a callback that gets the operation as soon as there is one."""
 
 Wait = Annotated[
     float | None,
-    Query(ge=0, le=WAIT_MAX, description="seconds to wait for the end; 202 where it is not reached"),
+    Query(ge=0, le=MAX_WRITE_WAIT, description="seconds to wait for the end; 202 where it is not reached"),
 ]
 LOCATION: Final = {"Location": {"description": "the operation's address", "schema": {"type": "string"}}}
 

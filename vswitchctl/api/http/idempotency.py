@@ -26,6 +26,7 @@ from vswitchctl.api.http.conditional import Condition
 from vswitchctl.api.outcome import BEGUN, Write
 from vswitchctl.api.problems import URN, http_problem, problem_response
 from vswitchctl.errors import NotFound
+from vswitchctl.model.api_limits import MAX_WRITE_WAIT
 from vswitchctl.model.views import OperationView, Problem
 
 HEADER: Final = "Idempotency-Key"
@@ -192,7 +193,7 @@ async def _operation(operation_id: str, scope: Scope) -> Response:
 def _seconds(request: Request) -> float | None:
     """`wait` of a retry, which was validated in the first request alone, and may differ from it."""
     given = request.query_params.get("wait", "")
-    return min(float(given), 3600.0) if given.replace(".", "", 1).isdecimal() else None
+    return min(float(given), MAX_WRITE_WAIT) if given.replace(".", "", 1).isdecimal() else None
 
 
 def _refusal(

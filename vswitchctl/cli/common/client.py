@@ -16,7 +16,8 @@ from vswitchctl.cli.common.context import part
 from vswitchctl.cli.common.plain_client import YamlFile
 from vswitchctl.cli.common.transport import Transport
 from vswitchctl.cluster.api_errors import error_of
-from vswitchctl.errors import NotFound, RetryableError, UserError
+from vswitchctl.errors import ApplyError, NotFound, RetryableError, UserError
+from vswitchctl.model.api_limits import MAX_WRITE_WAIT
 from vswitchctl.model.views import (
     AclLogLine,
     AclRuleView,
@@ -80,8 +81,25 @@ class Client(Transport):
         """
         name = name if isinstance(document, YamlFile) else document.topology.name
         path = f"/topologies/{part(name)}"
-        query = {"expected": expected_generation, "wait": wait, "confirm": confirm}
-        return self.one("PUT", path, OperationView, document, **query)
+        return self._write("PUT", path, document, wait, expected=expected_generation, confirm=confirm)
+
+    def _write(
+        self, method: str, path: str, body: BaseModel | YamlFile | None, wait: float | None, **query: Any
+    ) -> OperationView:
+        """Start an operation, and wait at most `wait` seconds for its end. Raises ApplyError if it fails.
+
+        The API limits the wait of a write. The rest of a longer wait follows the events of the operation.
+        """
+        first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
+        operation = self.one(method, path, OperationView, body, wait=first_wait, **query)
+        if wait is not None and wait > MAX_WRITE_WAIT and operation.state is OperationState.RUNNING:
+            *_, operation = operation, *self.events(operation.id, wait - MAX_WRITE_WAIT)
+            if operation.state is OperationState.FAILED:
+                raise ApplyError(
+                    f"the {operation.kind} of '{operation.topology}' failed: {'; '.join(operation.errors)}",
+                    f"vswitchctl show topology {operation.topology}",
+                )
+        return operation
 
     def policy(self, topology: str, section: str, name: str) -> Any:
         """One ACL or group, as a topology file has it."""
@@ -99,10 +117,10 @@ class Client(Transport):
     ) -> OperationView:
         """Put one ACL or group in place, or remove it. wait: as for `apply`."""
         path = f"/topologies/{part(topology)}/{change.section}/{part(change.name)}"
-        query: dict[str, Any] = {"expected": expected_generation, "wait": wait}
+        query: dict[str, Any] = {"expected": expected_generation}
         with self._naming(topology):
             if change.value is None:
-                return self.one("DELETE", path, OperationView, None, **query)
+                return self._write("DELETE", path, None, wait, **query)
             from vswitchctl.model.policy import Rule
 
             body = (
@@ -111,7 +129,7 @@ class Client(Transport):
                 else RootModel[tuple[Rule, ...]](change.value)
             )
             lines = ",".join(map(str, change.lines)) or None
-            return self.one("PUT", path, OperationView, body, **query, source=change.source, lines=lines)
+            return self._write("PUT", path, body, wait, **query, source=change.source, lines=lines)
 
     def node(self, topology: str, name: str) -> Any:
         """A node and its links, as a topology file has them."""
@@ -130,11 +148,11 @@ class Client(Transport):
     ) -> OperationView:
         """Put a node with its links in place, or remove it where document is None. wait: as for `apply`."""
         path = f"/topologies/{part(topology)}/nodes/{part(name)}"
-        query: dict[str, Any] = {"expected": expected_generation, "wait": wait}
+        query: dict[str, Any] = {"expected": expected_generation}
         with self._naming(topology):
             if document is None:
-                return self.one("DELETE", path, OperationView, None, **query)
-            return self.one("PUT", path, OperationView, document, **query, source=source or None)
+                return self._write("DELETE", path, None, wait, **query)
+            return self._write("PUT", path, document, wait, **query, source=source or None)
 
     def plan_node(self, topology: str, name: str, document: NodeDocument | None) -> PlanView:
         """What `change_node` would do."""
