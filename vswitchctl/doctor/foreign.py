@@ -1,4 +1,4 @@
-"""Foreign ports, QoS, flows, meters and tc filters: never touched, but a possible cause."""
+"""Report foreign ports, QoS, mirrors, flows, meters and tc filters. vswitchctl never changes them."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.host_facts import HostFacts, MirrorFact
 
 _finding = partial(FindingView, area="foreign", level="warning")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    texts = [*_objects(facts), *_counted(facts), *_tc(facts)]
+    texts = [*_objects(facts), *_mirrors(facts), *_counted(facts), *_tc(facts)]
     yield from texts
     if not texts and "foreign objects" not in facts.unknown:
         yield FindingView(
@@ -32,6 +32,49 @@ def _objects(facts: HostFacts) -> Iterator[FindingView]:
                 check="QoS", found=f"port {foreign.name} has a QoS of others: {foreign.detail}",
                 remedy=f"where it is not wanted: ovs-vsctl clear Port {foreign.name} qos",
             )  # fmt: skip
+
+
+def _mirrors(facts: HostFacts) -> Iterator[FindingView]:
+    for mirror in sorted(facts.switch.mirrors, key=lambda mirror: (mirror.bridge, mirror.name, mirror.uuid)):
+        effect, is_error = _mirror_effect(mirror)
+        name = f"'{mirror.name}'" if mirror.name else mirror.uuid
+        owner = mirror.output_owner
+        stored = facts.intent.get(owner.topology) if owner else None
+        yield _finding(
+            check="mirrors",
+            level="error" if is_error else "warning",
+            found=f"the foreign mirror {name} on bridge {mirror.bridge} {effect}",
+            # Open vSwitch 3.1 keeps mirroring through cached datapath flows for as long as packets use them.
+            remedy="Remove the mirror and the cached datapath flows: "
+            f"ovs-vsctl remove Bridge {mirror.bridge} mirrors {mirror.uuid} && ovs-appctl revalidator/purge",
+            topology=owner.topology if owner else "",
+            entity=owner.entity if owner else "",
+            source=stored.source(owner.entity) if stored and owner else None,
+        )
+
+
+def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
+    """Describe what a mirror does, and return whether it breaks a topology or the isolation of tenants.
+
+    The source is the table Mirror in ovs-vswitchd.conf.db(5). An output port is reserved for the mirror. An
+    output VLAN reaches every port that trunks it, and our ports trunk all VLANs, because they have no tag.
+    """
+    if mirror.output_owner is not None:
+        effect = (
+            f"outputs to port {mirror.output_port} ({mirror.output_owner.entity}), "
+            "so Open vSwitch drops every packet that arrives on that port"
+        )
+        copies = ", and the port receives copies of packets regardless of tenants and ACLs"
+        return effect + (copies if mirror.selects_packets else ""), True
+    if not mirror.output_port and mirror.output_vlan is None:
+        return "has no output port on that bridge, so it has no effect", False
+    output = f"port {mirror.output_port}" if mirror.output_port else f"VLAN {mirror.output_vlan}"
+    if not mirror.selects_packets:
+        return f"outputs to {output}, but selects no packets", False
+    if mirror.output_vlan is not None and mirror.bridge_has_our_ports:
+        effect = "so every port of the bridge receives copies of packets regardless of tenants and ACLs"
+        return f"outputs to {output}, {effect}", True
+    return f"copies packets to {output}", False
 
 
 def _counted(facts: HostFacts) -> Iterator[FindingView]:

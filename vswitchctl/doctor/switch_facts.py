@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -9,8 +10,8 @@ from vswitchctl.drivers.ovsdb.place import start_remedy
 from vswitchctl.drivers.ovsdb.select import Row, many, select
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.host_facts import BridgeFact, SwitchFacts
-from vswitchctl.model.state import OWNER_KEY, parse_owner
+from vswitchctl.model.host_facts import BridgeFact, MirrorFact, SwitchFacts
+from vswitchctl.model.state import OWNER_KEY, Owner, parse_owner
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(3.0)
@@ -18,10 +19,19 @@ SECONDS = scaled(3.0)
 
 COLUMNS = {
     "Open_vSwitch": ("ovs_version", "other_config", "external_ids", "manager_options", "dpdk_initialized"),
-    "Bridge": ("name", "datapath_type", "fail_mode", "controller", "external_ids"),
+    "Bridge": ("name", "datapath_type", "fail_mode", "controller", "external_ids", "mirrors"),
     "Controller": ("_uuid", "target"),
     "Manager": ("_uuid", "target"),
 }
+
+MIRROR_COLUMNS = {
+    "Bridge": ("name", "external_ids", "mirrors", "ports"),
+    "Port": ("_uuid", "name", "external_ids"),
+    "Mirror": (
+        "_uuid", "name", "output_port", "output_vlan", "select_all", "select_src_port", "select_dst_port",
+    ),
+}  # fmt: skip
+"""These columns are read only if one of our bridges has a mirror, because a host can have many ports."""
 
 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
@@ -35,6 +45,8 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
         vswitchd = error.message
     try:
         tables = select(remote, "Open_vSwitch", COLUMNS, SECONDS)
+        has_mirrors = any(row["mirrors"] and _owner(row) for row in tables["Bridge"])
+        mirrors = tuple(_read_mirrors(remote)) if has_mirrors else ()
     except Unreachable as error:
         return SwitchFacts(
             remote, error.message, vswitchd, start=start_remedy(remote), connections=connections
@@ -52,7 +64,38 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
         ovn=ids.get("ovn-remote", ""),
         bridges=tuple(_bridge(row, tables["Controller"]) for row in tables["Bridge"]),
         connections=connections,
+        mirrors=mirrors,
     )
+
+
+def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
+    """Yield the mirrors of our bridges. Raises Unreachable."""
+    tables = select(remote, "Open_vSwitch", MIRROR_COLUMNS, SECONDS)
+    all_ports = {row["_uuid"]: row for row in tables["Port"]}
+    mirrors = {row["_uuid"]: row for row in tables["Mirror"]}
+    for bridge in filter(_owner, tables["Bridge"]):
+        ports = {uuid: all_ports[uuid] for uuid in many(bridge["ports"])}
+        for uuid in many(bridge["mirrors"]):
+            mirror = mirrors[uuid]
+            # Open vSwitch ignores output_vlan if there is an output port, and ignores the whole mirror if
+            # that port is on another bridge: see mirror_configure in vswitchd/bridge.c.
+            output = ports.get(_text(mirror["output_port"]))
+            yield MirrorFact(
+                bridge["name"],
+                uuid,
+                mirror["name"],
+                output_port=output["name"] if output else "",
+                output_owner=_owner(output) if output else None,
+                output_vlan=None if mirror["output_port"] else mirror["output_vlan"] or None,
+                selects_packets=bool(
+                    mirror["select_all"] or mirror["select_src_port"] or mirror["select_dst_port"]
+                ),
+                bridge_has_our_ports=any(map(_owner, ports.values())),
+            )
+
+
+def _owner(row: Row) -> Owner | None:
+    return parse_owner(row["external_ids"].get(OWNER_KEY, ""))
 
 
 def _connections(appctl: Unixctl) -> tuple[int, int] | None:
@@ -67,9 +110,8 @@ def _connections(appctl: Unixctl) -> tuple[int, int] | None:
 
 
 def _bridge(row: Row, controllers: list[Row]) -> BridgeFact:
-    owner = parse_owner(row["external_ids"].get(OWNER_KEY, ""))
     targets = _targets(row["controller"], controllers)
-    return BridgeFact(row["name"], owner, row["datapath_type"], _text(row["fail_mode"]), targets)
+    return BridgeFact(row["name"], _owner(row), row["datapath_type"], _text(row["fail_mode"]), targets)
 
 
 def _targets(references: Any, rows: list[Row]) -> tuple[str, ...]:

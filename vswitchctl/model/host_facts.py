@@ -30,6 +30,25 @@ class BridgeFact:
 
 
 @dataclass(frozen=True, slots=True)
+class MirrorFact:
+    """A Mirror row on one of our bridges. vswitchctl creates no mirrors, so every such row is foreign.
+
+    `output_port` is empty if the row names no port of its bridge. `output_owner` is None if that port is
+    foreign. `selects_packets` is false if the row selects no port. `bridge_has_our_ports` is true if the
+    bridge has at least one port of a topology.
+    """
+
+    bridge: str
+    uuid: str
+    name: str
+    output_port: str = ""
+    output_owner: Owner | None = None
+    output_vlan: int | None = None
+    selects_packets: bool = True
+    bridge_has_our_ports: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class SwitchFacts:
     """Open vSwitch. unknown: why its database was not read. vswitchd: why ovs-vswitchd does not answer.
 
@@ -48,6 +67,7 @@ class SwitchFacts:
     ovn: str = ""
     bridges: tuple[BridgeFact, ...] = ()
     connections: tuple[int, int] | None = None
+    mirrors: tuple[MirrorFact, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
