@@ -33,7 +33,11 @@ REMEDY: Final = (
 
 
 class Activity(NamedTuple):
-    """What a thread last reported. `since` and `deadline` are monotonic times."""
+    """The step that a thread of the reconcile loop is working on.
+
+    The step began at `since`. The thread counts as hanging if it reports no progress before `deadline`. Both
+    values are times of the monotonic clock.
+    """
 
     thread: int
     step: str
