@@ -407,6 +407,7 @@ def test_validate(cli: CommandLine) -> None:
         "valid": True,
         "findings": [],
         "acls": [],
+        "notes": [],
     }
 
 

@@ -22,6 +22,7 @@ from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.checks.acls import concerned
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.draft import load_data
+from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.sharing import shares_layout
 from vswitchctl.topology.source import Path, Place, place_in, place_of_source
 from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
@@ -46,8 +47,11 @@ def validation(draft: Draft) -> ValidationView:
     costs = acl_costs(document.topology) if document.topology is not None else ()
     too_large = limit_errors(document.topology, draft.sources) if document.topology is not None else ()
     findings = (*document.findings, *over_budget(costs, place), *too_large)
+    is_valid = not any(finding.severity == "error" for finding in findings)
+    notes = policy_notes(dataclasses.replace(document, sources=draft.sources)) if is_valid else ()
     return ValidationView(
-        valid=not any(finding.severity == "error" for finding in findings),
+        valid=is_valid,
+        notes=tuple(DocumentFindingView(**dataclasses.asdict(note)) for note in notes),
         findings=tuple(DocumentFindingView(**dataclasses.asdict(finding)) for finding in findings),
         acls=tuple(AclCostView(acl=cost.name, rules=cost.rules, flows=cost.flows) for cost in costs),
     )

@@ -14,6 +14,7 @@ from vswitchctl.model.noun_views import DocumentFindingView, ReadTopology, Topol
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import FORMATS, load_text
+from vswitchctl.topology.notes import policy_notes
 
 router = noun_router("topologies", "/topologies")
 
@@ -31,7 +32,8 @@ def read(text: TopologyText) -> ReadTopology:
         TopologyDocument(topology=document.topology, sources=document.sources) if document.topology else None
     )
     findings = tuple(DocumentFindingView(**dataclasses.asdict(one)) for one in document.findings)
-    return ReadTopology(document=None if document.errors else found, findings=findings)
+    notes = tuple(DocumentFindingView(**dataclasses.asdict(note)) for note in policy_notes(document))
+    return ReadTopology(document=None if document.errors else found, findings=findings, notes=notes)
 
 
 @router.get(

@@ -18,19 +18,24 @@ if TYPE_CHECKING:
 
 def validate(
     file: FileArgument,
-    strict: Annotated[bool, typer.Option("--strict", help="Treat warnings as errors.")] = False,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Treat warnings, but not notes, as errors.")
+    ] = False,
     json: JsonOption = False,
 ) -> None:
     """Check a topology file, without the daemon. Exit code 1 where it has errors."""
+    from vswitchctl.topology.notes import policy_notes
+
     document = load_file(file)
     costs, too_much = _flow_costs(document)
     findings = (*document.findings, *too_much)
     valid = not document.errors and not too_much and not (strict and document.warnings)
+    notes = () if too_much else policy_notes(document)
     if json:
         acls = [{"acl": cost.name, "rules": len(cost.rules), "flows": cost.flows} for cost in costs]
-        print_json({"file": str(file), "valid": valid, "findings": findings, "acls": acls})
+        print_json({"file": str(file), "valid": valid, "findings": findings, "acls": acls, "notes": notes})
     else:
-        print_findings(findings)
+        print_findings((*findings, *notes))
         if document.topology is not None and valid:
             print_text(f"{file}: {_summary(document.topology)}")
             for cost in costs:

@@ -98,9 +98,9 @@ class Draft(RequestBody):
 
 
 class DocumentFindingView(View):
-    """An error in a document, or a warning."""
+    """An error, a warning or a note about a document."""
 
-    severity: str = Field(description="error or warning")
+    severity: str = Field(description="error or warning; note in a list of notes")
     file: str
     line: int = Field(0, description="0 if unknown")
     path: str = Field("", description="e.g. 'nodes.web1.interfaces.eth0.ip'")
@@ -122,6 +122,9 @@ class ValidationView(View):
     valid: bool
     findings: tuple[DocumentFindingView, ...] = ()
     acls: tuple[AclCostView, ...] = ()
+    notes: tuple[DocumentFindingView, ...] = Field(
+        (), description="Policy that has no effect. A document with errors has no notes."
+    )
 
 
 class TopologyText(RequestBody):
@@ -138,3 +141,6 @@ class ReadTopology(View):
 
     document: TopologyDocument | None
     findings: tuple[DocumentFindingView, ...] = ()
+    notes: tuple[DocumentFindingView, ...] = Field(
+        (), description="Policy that has no effect. A document with errors has no notes."
+    )

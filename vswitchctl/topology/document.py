@@ -9,7 +9,8 @@ from typing import Literal
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
 
-Severity = Literal["error", "warning"]
+Severity = Literal["error", "warning", "note"]
+"""`Document.findings` has only errors and warnings. Notes come from `notes.policy_notes`."""
 
 
 @dataclass(frozen=True, slots=True)

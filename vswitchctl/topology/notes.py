@@ -1,0 +1,126 @@
+"""Notes about policy that has no effect: hidden rules, and unused ACLs, groups and QoS profiles.
+
+Only `validate` and its routes in the API compute notes. Notes are never part of `Document.findings`, because
+callers treat each of those findings as an error or a warning. The module is pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain, islice
+from typing import Final
+
+from vswitchctl.model.topology import Interface, PortGroup, Topology
+from vswitchctl.topology.document import MAX_FINDINGS, Document, Finding, in_order
+from vswitchctl.topology.hidden_rules import HiddenRule, RuleId, SearchLimitReached, hidden_rules
+from vswitchctl.topology.source import Path, path_text, place_in, place_of_source
+
+MAX_NAMED_RULES: Final = 4
+"""A note names at most this number of the rules that hide a rule."""
+
+
+def policy_notes(document: Document) -> tuple[Finding, ...]:
+    """Return the notes of a document, ordered by line. A document with errors has no notes."""
+    topology, sources = document.topology, document.sources
+    if topology is None or document.errors:
+        return ()
+    port_groups = (group for network in topology.networks.values() for group in network.portgroups.values())
+    users: list[Interface | PortGroup] = [*topology.endpoints().values(), *port_groups]
+    all_notes = chain(_unused_notes(topology, sources, users), _hidden_notes(topology, sources, users))
+    notes = in_order(islice(all_notes, MAX_FINDINGS))
+    if next(all_notes, None) is None:
+        return notes
+    place = place_of_source(sources.get("topology", ""))
+    message = f"the list stopped at the limit of {MAX_FINDINGS:,} notes"
+    return *notes, Finding("note", place.file, place.line, "", message)
+
+
+def _note(topology: Topology, sources: Mapping[str, str], path: Path, message: str, remedy: str) -> Finding:
+    if path[0] == "qos":
+        place = place_of_source(sources.get(f"qos/{path[1]}", ""))
+    else:
+        place = place_in(sources, topology, path)
+    return Finding("note", place.file, place.line, path_text(path), message, remedy)
+
+
+def _unused_notes(
+    topology: Topology, sources: Mapping[str, str], users: Sequence[Interface | PortGroup]
+) -> Iterator[Finding]:
+    used_acls = {acl for user in users for acl in user.acls}
+    used_profiles = {user.qos for user in users}
+    for section, noun, names, used in (
+        ("acls", "ACL", topology.acls, used_acls),
+        ("qos", "QoS profile", topology.qos, used_profiles),
+    ):
+        for name in names:
+            if name not in used:
+                message = f"no interface or port group in this file uses {noun} '{name}'"
+                remedy = f"name it under '{section}' of an interface or a port group, or remove it"
+                yield _note(topology, sources, (section, name), message, remedy)
+    acls_by_group: dict[str | None, dict[str, None]] = {}
+    for acl, rules in topology.acls.items():
+        for rule in rules:
+            acls_by_group.setdefault(rule.peer.group, {})[acl] = None
+    for name in topology.groups:
+        acls = list(acls_by_group.get(name, ()))
+        if not acls:
+            message = f"no rule in this file uses group '{name}'"
+            remedy = "name it under 'from' or 'to' of a rule, or remove it"
+            yield _note(topology, sources, ("groups", name), message, remedy)
+        elif used_acls.isdisjoint(acls):
+            which = f"the unused ACL '{acls[0]}' uses" if len(acls) == 1 else f"{len(acls)} unused ACLs use"
+            remedy = "give such an ACL to an interface, or remove the group together with its rules"
+            yield _note(topology, sources, ("groups", name), f"only {which} group '{name}'", remedy)
+
+
+def _hidden_notes(
+    topology: Topology, sources: Mapping[str, str], users: Sequence[Interface | PortGroup]
+) -> Iterator[Finding]:
+    try:
+        for hidden in hidden_rules(topology, (user.acls for user in users)):
+            yield _note(topology, sources, ("acls", *hidden.rule), *_describe(topology, sources, hidden))
+    except SearchLimitReached as limit:
+        message = (
+            "the search for hidden rules stopped at this rule, because the rules overlap in too many ways"
+        )
+        yield _note(topology, sources, ("acls", *limit.rule), message, "check the remaining rules yourself")
+
+
+def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule) -> tuple[str, str]:
+    """Return the message and the remedy of the note about a hidden rule."""
+    acl, position = hidden.rule
+    action = topology.acls[acl][position].action
+
+    def action_of(rule: RuleId) -> str:
+        return topology.acls[rule.acl][rule.position].action
+
+    def is_opposite(rule: RuleId) -> bool:
+        return (action_of(rule) == "allow") != (action == "allow")
+
+    def name_of(rule: RuleId) -> str:
+        other_acl = "" if rule.acl == acl else f" of ACL '{rule.acl}'"
+        place = place_in(sources, topology, ("acls", *rule))
+        details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
+        return f"rule {rule.position + 1}{other_acl} ({details})"
+
+    # If the list must be shortened, it keeps the rules with the opposite action.
+    named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
+    names = [name_of(rule) for rule in named]
+    if len(hidden.hidden_by) > len(named):
+        names.append(f"{len(hidden.hidden_by) - len(named)} more")
+    is_single = len(names) == 1
+    subject = f"{names[0]} matches" if is_single else f"{', '.join(names[:-1])} and {names[-1]} match"
+    is_in_own_acl = all(rule.acl == acl for rule in hidden.hidden_by)
+    scope = "" if is_in_own_acl else " on any interface that uses the ACL"
+    message = (
+        f"rule {position + 1} of ACL '{acl}' ({action}) has no effect{scope}, "
+        f"because {subject} all of its packets first"
+    )
+    opposite_count = sum(map(is_opposite, hidden.hidden_by))
+    if opposite_count:
+        extent = "" if opposite_count == len(hidden.hidden_by) else "partly "
+        move = "move the rule up" if is_in_own_acl else "change the order of the rules or ACLs"
+        return f"{message}, {extent}with the opposite action", f"{move}, or remove the rule"
+    if all(action_of(rule) == action for rule in hidden.hidden_by):
+        message += ", with the same action"
+    return message, "remove the rule, or move it up"

@@ -1,0 +1,195 @@
+"""Represent the packets that an ACL rule matches as ranges of numbers. The module is pure.
+
+For one IP version, a rule matches the product of two sets: its peers and its services. A service is an IP
+protocol together with a destination port or an ICMP type.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from operator import itemgetter
+from typing import Final
+
+from vswitchctl.model.policy import Peer, Rule
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.acl_verdicts import BITS, parsed
+from vswitchctl.topology.traffic import NUMBERS, spans
+
+Ranges = tuple[tuple[int, int], ...]
+"""Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""
+
+FRAGMENT: Final = 1 << 16
+"""This offset is added to the port or the ICMP type of a fragmented packet."""
+
+SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
+
+SYMBOLS: Final = 1 << 128
+"""Numbers from here on stand for interfaces whose address the file does not state."""
+
+ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
+
+MAX_ADDRESSES: Final = 200_000
+"""After this number of addresses, each further peer is one symbol, and is only compared by its name."""
+
+_first, _last = itemgetter(0), itemgetter(1)
+
+
+def merge(ranges: Iterable[tuple[int, int]]) -> Ranges:
+    """Return the union of the ranges."""
+    merged: list[tuple[int, int]] = []
+    for first, last in sorted(ranges):
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1] = merged[-1][0], max(merged[-1][1], last)
+        else:
+            merged.append((first, last))
+    return tuple(merged)
+
+
+def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
+    """Return the part of `ranges` inside `cover`, the part outside it, and the number of steps needed."""
+    if ranges is cover or cover is ALL_PEERS:
+        return ranges, (), 1
+    start = bisect_left(ranges, cover[0][0], key=_last)
+    stop = bisect_right(ranges, cover[-1][1], key=_first)
+    if len(cover) == 1 and cover[0][0] <= ranges[0][0] and ranges[-1][1] <= cover[0][1]:
+        return ranges, (), 1
+    inside, outside = list[tuple[int, int]](), list[tuple[int, int]]()
+    for first, last in ranges[start:stop]:
+        position = first
+        for low, high in cover[bisect_left(cover, first, key=_last) : bisect_right(cover, last, key=_first)]:
+            if position < low:
+                outside.append((position, low - 1))
+            inside.append((max(position, low), min(last, high)))
+            position = high + 1
+        if position <= last:
+            outside.append((position, last))
+    steps = 1 + len(inside) + len(outside) + len(ranges) // 100  # Copying a range is much cheaper.
+    return tuple(inside), (*ranges[:start], *outside, *ranges[stop:]), steps
+
+
+def ip_versions(rule: Rule) -> tuple[int, ...]:
+    return {"icmp": (4,), "icmpv6": (6,)}.get(str(rule.protocol), (4, 6))
+
+
+def services(rule: Rule) -> Ranges:
+    """Return the services that the rule matches."""
+    return _services(rule.protocol, rule.ports, rule.icmp_type, rule.stateful)
+
+
+@lru_cache(maxsize=1024)
+def _services(
+    protocol: int | str, ports: tuple[int | str, ...], icmp_type: int | None, stateful: bool
+) -> Ranges:
+    if protocol == "any":
+        return ((0, 256 * SERVICES_PER_PROTOCOL - 1),)
+    base = int(NUMBERS.get(str(protocol), protocol)) * SERVICES_PER_PROTOCOL
+    values = spans(ports if icmp_type is None else (icmp_type,))
+    if not values:
+        return ((base, base + SERVICES_PER_PROTOCOL - 1),)
+    # Only conntrack knows the port or the ICMP type of a fragmented packet: see openflow_apps/acl.py.
+    offsets = (base, base + FRAGMENT) if stateful else (base,)
+    return merge((offset + first, offset + last) for offset in offsets for first, last in values)
+
+
+class PeerAddresses:
+    """The addresses of all peers that the rules of a topology name, for one IP version.
+
+    The file does not state the address of every interface. An interface without an address is matched by its
+    MAC address, and the address of an interface with `ip: auto` depends on what the daemon has stored. Each
+    such interface is represented by a symbol, which is a number above all addresses.
+    """
+
+    def __init__(self, topology: Topology, version: int) -> None:
+        self._topology = topology
+        self._version = version
+        self._all_addresses: Ranges = ((0, (1 << BITS[version]) - 1),)
+        self._symbols: dict[str | Peer, int] = {}
+        self._addresses_read = 0
+        self._numbers: dict[Peer, int] = {}
+        self._matched: list[Ranges] = []
+        self._alternatives: list[tuple[Ranges, ...]] = []
+        self._by_size = defaultdict[int, dict[int, list[int]]](dict)
+        """Size of a prefix -> its first address -> the numbers of the peers that contain the prefix."""
+        self._containing: dict[int, frozenset[int]] = {}
+        self.steps = 0
+        """The work that lookups have done since the caller last reset this counter."""
+        for rules in topology.acls.values():
+            for rule in rules:
+                if rule.peer not in self._numbers:
+                    self._add(rule.peer)
+
+    def number(self, peer: Peer) -> int:
+        return self._numbers[peer]
+
+    def matched(self, peer_number: int) -> Ranges:
+        """Return the addresses and symbols that the peer is certain to match."""
+        return self._matched[peer_number]
+
+    def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
+        """Return one or two descriptions of the peer. Rules that cover either of them cover the peer."""
+        return self._alternatives[peer_number]
+
+    def containing(self, address: int) -> frozenset[int]:
+        """Return the numbers of the peers that match an address or a symbol."""
+        if address not in self._containing:
+            self._containing[address] = frozenset().union(
+                *(prefixes.get(address - address % size, ()) for size, prefixes in self._by_size.items())
+            )
+            self.steps += (len(self._by_size) + len(self._containing[address])) // 10
+        return self._containing[address]
+
+    def _add(self, peer: Peer) -> None:
+        number = self._numbers[peer] = len(self._numbers)
+        is_resolved = self._addresses_read < MAX_ADDRESSES
+        pairs = list(self._prefixes(peer)) if is_resolved else [(self._symbol(peer), self._symbol(peer))]
+        prefixes = {prefix for prefix, _ in pairs}
+        matched = merge(prefixes)
+        if not peer.named or matched[:1] == self._all_addresses:
+            self._matched.append(ALL_PEERS)
+            self._alternatives.append((self._all_addresses,))
+            prefixes = set(ALL_PEERS)
+        else:
+            widened = merge(bound for _, bound in pairs)
+            self._matched.append(matched)
+            self._alternatives.append((matched,) if widened == matched else (matched, widened))
+        for first, last in prefixes:
+            self._by_size[last - first + 1].setdefault(first, []).append(number)
+
+    def _prefixes(self, peer: Peer) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
+        """Yield each prefix or symbol of the peer, together with a range that is certain to contain it."""
+        topology = self._topology
+        subnets = [peer.cidr] if peer.cidr is not None else []
+        ends = [peer.interface] if peer.interface is not None else []
+        if peer.network is not None:
+            subnets += topology.networks[peer.network].subnets
+        if peer.group is not None:
+            subnets += topology.groups[peer.group].addresses
+            ends += topology.groups[peer.group].members
+        for end in ends:
+            interface, symbol = topology.interface(end), self._symbol(end)
+            if interface is None or (not interface.ip and interface.chosen is None):
+                yield symbol, symbol
+                continue
+            subnets += (text.partition("/")[0] for text in interface.declared_ip)
+            if interface.chosen is not None:
+                pools = self._ranges(topology.networks[interface.network].subnets)
+                yield from ((symbol, pool) for pool in pools)
+        yield from ((prefix, prefix) for prefix in self._ranges(subnets))
+
+    def _symbol(self, subject: str | Peer) -> tuple[int, int]:
+        number = self._symbols.setdefault(subject, SYMBOLS + 1 + len(self._symbols))
+        return number, number
+
+    def _ranges(self, subnets: Iterable[str]) -> Iterator[tuple[int, int]]:
+        """Yield the range of each subnet or address that has this IP version."""
+        for text in subnets:
+            self._addresses_read += 1
+            address, _, length = text.partition("/")
+            version, number = parsed(address)
+            if version == self._version:
+                size = 1 << (BITS[version] - int(length)) if length else 1
+                first = number - number % size
+                yield first, first + size - 1
