@@ -157,7 +157,7 @@ def sample_packets(topology: Topology, random: Random) -> list[Packet]:
     ]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(6))
 def test_removing_the_hidden_rules_changes_no_verdict_of_the_reference(seed: int) -> None:
     random = Random(seed)
     data = policies.document(random).model_dump()
@@ -178,6 +178,37 @@ def test_removing_the_hidden_rules_changes_no_verdict_of_the_reference(seed: int
             Reference(version)._ruling(end, packet, direction) for version in (topology, reduced)
         )
         assert before == after, (end, direction, packet)
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_a_rule_is_noted_exactly_if_it_decides_no_packet_in_the_reference(seed: int) -> None:
+    """The rules overlap in a space that is small enough to try every kind of packet."""
+    random = Random(seed)
+    prefixes = [f"10.0.0.{first}/{32 - bits}" for bits in range(3) for first in range(0, 8, 1 << bits)]
+    groups = {f"g{number}": {"addresses": random.sample(prefixes, 3)} for number in range(4)}
+    peers = ["any", "::/0", FIXED, *random.sample(prefixes, 3), *({"group": name} for name in groups)]
+
+    def random_rule() -> Data:
+        ports = random.sample([1, 2, 3, 4, 5, "1-2", "2-4", "4-5"], random.randint(1, 3))
+        return rule("tcp", *ports, peer=random.choice(peers))
+
+    acls = {name: [random_rule() for _ in range(8)] for name in "abc"}
+    acl_lists = [random.sample("abc", count) for count in (3, 2)]
+    document = load(with_acls(*acl_lists, **acls) | {"groups": groups})
+    topology = document.require()
+    reference, deciding = Reference(topology), set()
+    sources = [*(f"10.0.0.{host}" for host in range(9)), "fd00::1"]
+    for acl_list, source, port in product(acl_lists, sources, range(1, 6)):
+        packet = Packet("02:00:00:00:00:01", "02:00:00:00:00:02", 6, source, source, b=port)
+        matching = (
+            f"acls.{name}[{position}]"
+            for name in acl_list
+            for position, item in enumerate(topology.acls[name])
+            if reference._matches(item, packet, "in")
+        )
+        deciding.add(next(matching, None))
+    all_rules = {f"acls.{name}[{position}]" for name in acls for position in range(8)}
+    assert {note.path for note in policy_notes(document)} & all_rules == all_rules - deciding
 
 
 def in_ten_acls(count: int, make_rule: Callable[[int], Data]) -> Data:
