@@ -52,15 +52,15 @@ def test_plan_tells_changes_from_none_by_its_exit_code(cli: CommandLine) -> None
     file = cli.write_topology()
     result = cli.run("plan", file)
     assert (result.code, result.err) == (2, "")
-    assert result.out.splitlines()[-1] == "Plan: 5 to add, 0 to change, 0 to remove, 1 flow"
+    assert result.out.splitlines()[-1] == "Plan: 8 to add, 0 to change, 0 to remove"
     assert cli.run("apply", "--yes", file).code == 0
     result = cli.run("plan", file)
-    assert (result.code, result.out) == (0, "Plan: 0 to add, 0 to change, 0 to remove, 0 flows\n")
+    assert (result.code, result.out) == (0, "Plan: 0 to add, 0 to change, 0 to remove\n")
 
 
 def test_plan_groups_changes_by_kind_with_reason_and_source(cli: CommandLine) -> None:
-    lines = cli.run("plan", cli.write_topology()).out.splitlines()
-    assert [line for line in lines if not line.startswith(" ")][:3] == ["bridge", "namespace", "veth"]
+    lines = cli.run("plan", "--verbose", cli.write_topology()).out.splitlines()
+    assert [line for line in lines if not line.startswith((" ", "+"))][:3] == ["bridge", "namespace", "veth"]
     web1 = next(line for line in lines if line.lstrip().startswith("+  web1"))
     assert "nodes/web1 is declared" in web1
     assert "(pair.yaml:" in web1
@@ -70,11 +70,12 @@ def test_plan_shows_additions_changes_and_removals(cli: CommandLine) -> None:
     cli.run("apply", "--yes", cli.write_topology(bridges=("br-a", "br-b")))
     changed = topology(bridges=("br-a", "br-c"))
     changed["nodes"]["web1"]["interfaces"]["eth0"]["ip"] = "10.1.0.9/24"
-    result = cli.run("plan", cli.write("pair.yaml", yaml.safe_dump(changed)))
-    assert result.out.splitlines()[-1] == "Plan: 2 to add, 1 to change, 2 to remove, 2 flows"
-    coloured = cli.on_terminal("plan", "pair.yaml").out
+    result = cli.run("plan", "--verbose", cli.write("pair.yaml", yaml.safe_dump(changed)))
+    assert "Devices and flows: 2 to add, 1 to change, 2 to remove, 2 flows" in result.out.splitlines()
+    assert result.out.splitlines()[-1] == "Plan: 2 to add, 1 to change, 2 to remove"
+    coloured = cli.on_terminal("plan", "--verbose", "pair.yaml").out
     for mark, colour in (("+", 32), ("~", 33), ("-", 31)):
-        assert f"\x1b[{colour}m  {mark}" in coloured
+        assert f"\x1b[{colour}m  {mark}" in coloured and f"\x1b[{colour}m{mark} " in coloured
 
 
 @pytest.mark.parametrize("command", [["apply", "FILE"], ["destroy", "pair"], ["rollback", "pair"]])
@@ -104,7 +105,7 @@ def test_plan_lists_flows_where_asked(cli: CommandLine) -> None:
     assert "\nflow\n" not in cli.run("plan", file).out
     result = cli.run("plan", "--flows", file)
     assert "\nflow\n" in result.out
-    assert result.out.splitlines()[-1] == "Plan: 5 to add, 0 to change, 0 to remove, 1 flow"
+    assert "Devices and flows: 5 to add, 0 to change, 0 to remove, 1 flow" in result.out.splitlines()
 
 
 def test_apply_waits_until_in_sync(cli: CommandLine, api: Served) -> None:
@@ -171,7 +172,7 @@ def test_destroy_removes_the_topology(cli: CommandLine, api: Served) -> None:
     assert cli.run("destroy", "pair").code == 1
     result = cli.run("destroy", "pair", "--yes")
     assert result.code == 0
-    assert "Plan: 0 to add, 0 to change, 5 to remove" in result.out
+    assert "Plan: 0 to add, 0 to change, 8 to remove" in result.out
     assert result.out.splitlines()[-1].startswith("pair: destroyed")
     assert api.service.topologies() == ()
 

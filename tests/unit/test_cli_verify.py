@@ -157,7 +157,7 @@ def test_a_plan_shows_its_impact_where_it_is_asked_for(cli: CommandLine, api: Se
     api.service.impact_view = ImpactView(gained=1, lost=0, ending=0, lines=(), most_flows=10)
     file = cli.write_topology()
     assert "Impact:" not in cli.run("plan", file).out
-    assert cli.run("plan", file, "--impact").out.splitlines()[-1].startswith("Impact: 1 gained, 0 lost")
+    assert cli.run("plan", file, "--impact").out.splitlines()[-2].startswith("Impact: 1 gained, 0 lost")
     assert api.http.post("/topologies:plan", json=document()).json()["impact"] is None
     answer = api.http.post("/topologies:plan", params={"impact": True}, json=document()).json()
     assert answer["impact"]["gained"] == 1

@@ -43,9 +43,9 @@ def test_both_clients_print_the_same(cli: CommandLine, api: Served) -> None:
         assert [one.code for one in results] == [1, 0, 0]
         return [re.sub(r"\d+\.\d s", "", one.out + one.err).replace(name, "NAME") for one in results]
 
-    plain = printed("one")
+    plain = printed("first")
     cli.variables.update(TYPED)
-    assert printed("two") == plain
+    assert printed("later") == plain
 
 
 def test_a_file_is_applied_whose_name_is_no_utf_8(cli: CommandLine) -> None:

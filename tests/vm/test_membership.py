@@ -144,7 +144,7 @@ def test_a_network_of_others_stays(host: Hypervisor, stack: HypervisorStack) -> 
     assert "give that of the topology another name there" in stack.cli("plan", str(file))
     assert status(stack, "nodes/a1") == ("", "")
     file.write_text(TOPOLOGY.replace("libvirt: true", "libvirt: shop-web"))
-    assert "shop-web  declared, not there" in stack.cli("plan", str(file), code=2)
+    assert "shop-web  declared, not there" in stack.cli("plan", str(file), "--verbose", code=2)
     stack.apply_text(file.read_text())
     assert networks(host)["shop-web"] == ["active", "yes", "yes"]
     stack.cli("destroy", "site", "--yes")

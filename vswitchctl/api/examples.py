@@ -22,6 +22,7 @@ from vswitchctl.model.events import EventKind, EventView, HostEventView
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.map_views import MapLink, MapNode, NetworkMap
 from vswitchctl.model.migrations import MigrationView, Outcome, Step, StepView
+from vswitchctl.model.plan_views import DeclaredChange, DeclaredPlan, FieldChange, TrafficChange
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.status import StatusView
 from vswitchctl.model.top import TopView
@@ -142,6 +143,20 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     views.PlanView(
         topology=NAME, generation=6, changes=(CHANGE,),
         flows=(views.FlowCount(bridge="br-web", add=24, change=2),),
+        declared=DeclaredPlan(
+            changes=(
+                DeclaredChange(
+                    action="change", kind="interface", name="web1:eth0", entity="interfaces/web1:eth0",
+                    source="web.yaml:9", fields=(FieldChange(key="acls", old="[]", new="[web]"),),
+                ),
+            ),
+            traffic=(
+                TrafficChange(
+                    gained=False, traffic="all traffic except tcp 80", source="client:eth0", to="web1:eth0",
+                    pairs=1, networks=("red-web", "red-web"),
+                ),
+            ),
+        ),
     ),
     views.OperationView(
         id="3f0c9a51d2b7", topology=NAME, kind="apply", generation=7, state=views.OperationState.DONE, done=5,

@@ -9,6 +9,7 @@ from functools import partial
 from fastapi import Request
 from pydantic import BaseModel
 
+from vswitchctl.api.access import caller_of
 from vswitchctl.api.fan_out import Peers, is_of_one, outcome, parsed, peers_of, question_of
 from vswitchctl.doctor.hosts import SPLIT_REMEDY, split_text
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
@@ -31,6 +32,8 @@ def planned(
     refuses.
     """
     peers = peers_of(request)
+    if caller_of(request).host:  # The host that asks has the same declared changes, and they can be many.
+        return _followed(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _followed(own(), peers)
     asked = question_of(request)

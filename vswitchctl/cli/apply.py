@@ -14,7 +14,7 @@ from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOptio
 from vswitchctl.cli.common.document import plan_file
 from vswitchctl.cli.common.output import ask_yes_or_no, console, error_line, is_plain, print_json, print_text
 from vswitchctl.cli.confirm import ask_to_confirm
-from vswitchctl.cli.plan import show_plan
+from vswitchctl.cli.plan import VerboseOption, declared_part, show_plan
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.time_scale import scaled
 
@@ -50,12 +50,13 @@ def apply(
             help="Roll the change back after this time, unless it is confirmed.",
         ),
     ] = None,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Make the host match a topology file. Shows the plan and asks first."""
     with context.apply_client(ctx) as client:
         document, plan = plan_file(client, file)
-        confirm(plan, f"Apply '{plan.topology}'?", yes, json)
+        confirm(plan, f"Apply '{plan.topology}'?", yes, json, verbose)
         operation = client.apply(
             document, name=plan.topology, expected_generation=plan.generation, confirm=within
         )
@@ -78,25 +79,30 @@ def destroy(
     wait: WaitOption = True,
     yes: YesOption = False,
     timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Remove a topology and everything that it made. Shows the plan and asks first."""
     with context.client(ctx) as client:
         plan = client.plan_destroy(name)
-        confirm(plan, f"Destroy '{name}'?", yes, json)
+        confirm(plan, f"Destroy '{name}'?", yes, json, verbose)
         operation = client.destroy(name, expected_generation=plan.generation)
         finish(client, operation, timeout if wait else None, json, plan)
 
 
-def confirm(plan: PlanView, question: str, yes: bool, json: bool) -> None:
+def confirm(plan: PlanView, question: str, yes: bool, json: bool, verbose: bool = False) -> None:
     """Show the plan, and ask unless --yes is given. With --json standard output stays free.
 
     The operation is bound to the planned generation, so that it reverts no change made meanwhile.
     """
-    show_plan(plan, err=json)
-    if yes or not (plan.changes or plan.flows):
+    show_plan(plan, err=json, verbose=verbose)
+    declared = declared_part(plan)
+    changes_hosts = bool(plan.changes or plan.flows)
+    if yes or not (changes_hosts or (declared is not None and declared.changes)):
         return
-    if not sys.stdin.isatty():
+    if sys.stdin is None or not sys.stdin.isatty():
+        if not changes_hosts:  # Scripts rely on this: only a change of devices or flows requires --yes.
+            return
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
     if not ask_yes_or_no(question):
         raise UserError("nothing was changed")

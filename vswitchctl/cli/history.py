@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from vswitchctl.cli.apply import TIMEOUT, confirm, finish
+from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.output import print_document, print_json, print_table
+from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
@@ -77,15 +80,19 @@ def rollback(
     wait: WaitOption = True,
     yes: YesOption = False,
     timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Make a topology what it was in a former generation. Shows the plan and asks first."""
     with context.client(ctx) as client:
         number = to if to is not None else _before(name, client.history(name))
         plan = client.plan(client.generation(name, number))
-        confirm(plan, f"Roll '{name}' back to generation {number}?", yes, json)
+        confirm(plan, f"Roll '{name}' back to generation {number}?", yes, json, verbose)
         operation = client.rollback(name, number, expected_generation=plan.generation)
         finish(client, operation, timeout if wait else None, json, plan)
+        if wait:
+            sys.stdout.flush()  # The faults are the last lines, also if both streams go to one file.
+            print_faults(client, name)
 
 
 def _before(name: str, views: tuple[GenerationView, ...]) -> int:

@@ -11,8 +11,8 @@ from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.later import import_when_used
-from vswitchctl.cli.common.output import console, print_document, print_json, print_text
-from vswitchctl.cli.plan import CHANGES, print_plan
+from vswitchctl.cli.common.output import print_document, print_json, print_text
+from vswitchctl.cli.plan import CHANGES, VerboseOption, show_plan
 
 if TYPE_CHECKING:
     from vswitchctl.model.node_change import NodeDocument
@@ -71,6 +71,7 @@ def put(
     dry_run: DryRunOption = False,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Add it, or put it in place of the present one. Nothing else of the topology is touched.
@@ -81,7 +82,7 @@ def put(
     from vswitchctl.topology.node_file import load_node
 
     document, source = load_node(file, name)
-    _change(ctx, topology, name, document, source, dry_run, timeout if wait else None, json)
+    _change(ctx, topology, name, document, source, dry_run, timeout if wait else None, json, verbose)
 
 
 def remove(
@@ -91,10 +92,11 @@ def remove(
     dry_run: DryRunOption = False,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Remove it with its links, where nothing refers to it."""
-    _change(ctx, topology, name, None, "", dry_run, timeout if wait else None, json)
+    _change(ctx, topology, name, None, "", dry_run, timeout if wait else None, json, verbose)
 
 
 def _change(
@@ -106,11 +108,12 @@ def _change(
     dry_run: bool,
     timeout: float | None,
     json: bool,
+    verbose: bool,
 ) -> None:
     with context.apply_client(ctx) as client:
         if not dry_run:
             finish(client, client.change_node(topology, name, document, source=source), timeout, json)
             return
         plan = client.plan_node(topology, name, document)
-    print_json(plan) if json else print_plan(console(), plan)
+    print_json(plan) if json else show_plan(plan, verbose=verbose)
     raise typer.Exit(0 if plan.empty else CHANGES)

@@ -3,45 +3,54 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Literal
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import FileArgument, JsonOption
 from vswitchctl.cli.common.document import plan_file
-from vswitchctl.cli.common.output import console, is_plain, print_json, print_lines, print_text
+from vswitchctl.cli.common.output import console, is_plain, print_json, print_lines
 from vswitchctl.cli.impact_text import impact_lines
+from vswitchctl.cli.plan_text import (
+    MARKS,
+    Line,
+    action_counts,
+    address_lines,
+    change_lines,
+    counted,
+    traffic_lines,
+)
 from vswitchctl.control_characters import escape_line
 
 if TYPE_CHECKING:
     from rich.console import Console
 
+    from vswitchctl.model.plan_views import DeclaredPlan
     from vswitchctl.model.views import ChangeView, FlowCount, PlanView
 
 CHANGES = 2
 """Exit code of a plan with changes, as `terraform plan -detailed-exitcode` has it."""
 
-Action = Literal["add", "change", "remove"]
-
-MARKS: dict[Action, tuple[str, str]] = {
-    "add": ("+", "green"),
-    "change": ("~", "yellow"),
-    "remove": ("-", "red"),
-}
+VerboseOption = Annotated[
+    bool,
+    typer.Option("--verbose", "-v", help="Also show the devices, ports and flow counts, and cut no list."),
+]
 
 
 def plan(
     ctx: typer.Context,
     file: FileArgument,
-    flows: Annotated[bool, typer.Option("--flows", help="List each flow change.")] = False,
+    flows: Annotated[bool, typer.Option("--flows", help="List each flow change. Implies --verbose.")] = False,
     impact: Annotated[
         bool,
         typer.Option(
-            "--impact", help="Show reachability gained and lost, connections that end, and numbers of flows."
+            "--impact",
+            help="Compute the impact for a topology of any size. Show the deciding rules and flow counts.",
         ),
     ] = False,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Show what an apply would change. Exit code 0: nothing, 2: something, 1: an error."""
@@ -50,69 +59,122 @@ def plan(
     if json:
         print_json(view)
     else:
-        print_plan(console(), view)
-        if view.impact is not None:
-            for line in impact_lines(view.impact):
-                print_text(line)
+        show_plan(view, verbose=verbose or flows)
     raise typer.Exit(0 if view.empty else CHANGES)
 
 
-def show_plan(view: PlanView, *, err: bool = False) -> None:
-    """As `print_plan`, on standard output or error."""
-    stream = sys.stderr if err else sys.stdout
-    lines = ["".join(text for text, _ in line) for line in _lines(view)]
-    if view.changes or not is_plain(stream):
-        print_plan(console(err=err), view)
+def declared_part(view: PlanView) -> DeclaredPlan | None:
+    """Return the declared changes of a plan, or None if the daemon is of an older release."""
+    return getattr(view, "declared", None)
+
+
+def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False) -> None:
+    """Print a plan on standard output or error. Rich is loaded only for a terminal or a table."""
+    has_table = view.changes and (verbose or declared_part(view) is None)
+    if has_table or not is_plain(sys.stderr if err else sys.stdout):
+        print_plan(console(err=err), view, verbose=verbose)
     else:
-        print_lines(lines, err=err)
+        lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose))
+        print_lines(("".join(text for text, _ in line) for line in lines), err=err)
 
 
-def print_plan(terminal: Console, view: PlanView) -> None:
-    """The changes by kind, each with its reason and source; then one line that counts them."""
+def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False) -> None:
+    """Print the declared changes, the devices if `verbose` is set, the consequences, and the counts."""
+    _print_styled(terminal, _declared_lines(view, verbose))
+    if verbose or declared_part(view) is None:
+        _print_devices(terminal, view.changes)
+    _print_styled(terminal, _closing_lines(view, verbose))
+
+
+def _print_styled(terminal: Console, lines: Iterable[Line]) -> None:
+    from rich.text import Text
+
+    for line in lines:
+        # Rich would delete some control characters before the console could escape them.
+        terminal.print(Text.assemble(*((escape_line(text), style) for text, style in line)), soft_wrap=True)
+
+
+def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
+    """Print the changes of devices by kind, each with its reason and source."""
     from rich.table import Table
     from rich.text import Text
 
-    for kind, changes in _by_kind(view.changes):
+    for kind in dict.fromkeys(change.kind for change in changes):
         table = Table(box=None, show_header=False, pad_edge=False, padding=(0, 2, 0, 0))
         table.add_column(width=3)
         table.add_column(overflow="fold")
         table.add_column(overflow="fold")
-        for change in changes:
+        for change in (change for change in changes if change.kind == kind):
             mark, style = MARKS[change.action]
             what = Text.assemble((change.name, style), (f" on {change.host}" if change.host else "", "dim"))
             table.add_row(Text(f"  {mark}", style=style), what, _why(change))
         terminal.print(Text(kind, style="bold"))
         terminal.print(table)
-    for line in _lines(view):
-        # Rich would delete some control characters before the console could escape them.
-        terminal.print(Text.assemble(*((escape_line(text), style) for text, style in line)))
 
 
-def _lines(view: PlanView) -> Iterator[list[tuple[str, str]]]:
-    """The lines after the changes, each as texts with their styles."""
+def _declared_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
+    declared = declared_part(view)
+    if declared is not None:
+        yield from change_lines(declared.changes, verbose=verbose)
+
+
+def _closing_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
+    """Yield the lines that follow the lists of changes."""
+    declared = declared_part(view)
+    impact = getattr(view, "impact", None)
+    impact_details = [[(text, "")] for text in impact_lines(impact)] if impact is not None else []
+    if declared is None:
+        yield from _flow_and_address_lines(view)
+        yield from _warning_lines(view)
+        yield [(f"Plan: {_device_counts(view)}", "")]
+        yield from impact_details
+        return
+    if verbose:
+        yield from _flow_and_address_lines(view, {change.interface for change in declared.addresses})
+        yield [(f"Devices and flows: {_device_counts(view)}", "")]
+    yield from address_lines(declared.addresses, verbose=verbose)
+    if not all(change.cosmetic for change in declared.changes):
+        yield from traffic_lines(declared.traffic, verbose=verbose)
+    elif view.changes or view.flows:
+        yield [(_repair_text(view, verbose), "yellow")]
+    yield from impact_details
+    yield from _warning_lines(view)
+    yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
+
+
+def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = ()) -> Iterator[Line]:
     for count in view.flows:
         where = f"on {count.bridge}{f' of {count.host}' if count.host else ''}: "
-        yield [("flows ", "bold"), (where, ""), *_counts(count)]
+        yield [("flows ", "bold"), (where, ""), *_flow_counts(count)]
     for end, addresses in view.addresses.items():
-        yield [("address ", "bold"), (f"of {end}: {', '.join(addresses)}", "")]
+        if end not in named_elsewhere:
+            yield [("address ", "bold"), (f"of {end}: {', '.join(addresses)}", "")]
+
+
+def _warning_lines(view: PlanView) -> Iterator[Line]:
     for warning in view.warnings:
         yield [("warning: ", "yellow"), (warning, "")]
     for name in view.foreign:
         yield [("not ours, left alone: ", "dim"), (name, "")]
-    yield [(summary(view), "")]
 
 
-def summary(view: PlanView) -> str:
-    """'Plan: 3 to add, 1 to change, 0 to remove, 42 flows'."""
-    resources = [change.action for change in view.changes if change.kind != "flow"]
-    parts = ", ".join(f"{resources.count(action)} to {action}" for action in MARKS)
-    flows = sum(count.add + count.change + count.remove for count in view.flows)
-    return f"Plan: {parts}, {flows} flow{'' if flows == 1 else 's'}"
+def _repair_text(view: PlanView, verbose: bool) -> str:
+    counts = ((len(_device_actions(view)), "device"), (_flow_total(view), "flow"))
+    repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
+    hint = "" if verbose else " Add --verbose for details."
+    return f"A host has drifted from the topology. An apply would repair {repaired}.{hint}"
 
 
-def _by_kind(changes: tuple[ChangeView, ...]) -> Iterator[tuple[str, list[ChangeView]]]:
-    kinds = dict.fromkeys(change.kind for change in changes)
-    return ((kind, [change for change in changes if change.kind == kind]) for kind in kinds)
+def _device_counts(view: PlanView) -> str:
+    return f"{action_counts(_device_actions(view))}, {counted(_flow_total(view), 'flow')}"
+
+
+def _device_actions(view: PlanView) -> list[str]:
+    return [change.action for change in view.changes if change.kind != "flow"]
+
+
+def _flow_total(view: PlanView) -> int:
+    return sum(count.add + count.change + count.remove for count in view.flows)
 
 
 def _why(change: ChangeView) -> str:
@@ -120,8 +182,8 @@ def _why(change: ChangeView) -> str:
     return "  ".join(part for part in parts if part)
 
 
-def _counts(count: FlowCount) -> list[tuple[str, str]]:
-    numbers: dict[Action, int] = {"add": count.add, "change": count.change, "remove": count.remove}
+def _flow_counts(count: FlowCount) -> Line:
+    numbers = {"add": count.add, "change": count.change, "remove": count.remove}
     return [
         (f"{mark}{numbers[action]} ", style if numbers[action] else "dim")
         for action, (mark, style) in MARKS.items()

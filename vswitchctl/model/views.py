@@ -6,28 +6,15 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, ClassVar, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, PrivateAttr
+from pydantic import ConfigDict, Field, PrivateAttr
 
 from vswitchctl.model.domains import Transport
+from vswitchctl.model.plan_views import DeclaredPlan
 from vswitchctl.model.query import FlowPlace
+from vswitchctl.model.view import View as View  # noqa: PLC0414  # other modules import it from here
 
 Octets = bytes
 """By another name, where a field is called bytes."""
-
-
-class View(BaseModel):
-    """An answer of the API.
-
-    owner: the entity that it is of, made of its fields: the tenant that has it sees the view. '': none does.
-    own_names: fields that name entities (of the section of that name), of which a tenant sees its own.
-
-    pydantic builds the validator of a view when it is first used: most processes use few of them.
-    """
-
-    model_config = ConfigDict(frozen=True, defer_build=True)
-
-    owner: ClassVar[str] = ""
-    own_names: ClassVar[tuple[str, ...]] = ()
 
 
 class RequestBody(View):
@@ -182,7 +169,7 @@ class ImpactView(View):
 
 
 class PlanView(View):
-    """What an apply would do now. Empty `changes` and no flow counts: nothing."""
+    """What an apply would do now. `declared` is the change of the document, and `changes` of the devices."""
 
     topology: str
     generation: int = Field(description="the stored generation this plan was made against; 0 where none is")
@@ -199,10 +186,18 @@ class PlanView(View):
         (), description="nodes that stay although the document lacks them: each was added by itself"
     )
     findings: tuple[str, ...] = Field((), description="warnings of a file that was sent, with their lines")
+    declared: DeclaredPlan | None = Field(
+        None, description="the change in the terms of the topology file; null in a reply to another host"
+    )
 
     @property
     def empty(self) -> bool:
-        return not self.changes and not self.flows
+        """Whether an apply would leave the network as it is. A new description does not count.
+
+        A topology that is not stored yet and needs no device or flow only describes what exists already.
+        """
+        declared = self.declared.changes if self.declared is not None and self.generation else ()
+        return not self.changes and not self.flows and all(change.cosmetic for change in declared)
 
     def located(self, host: str) -> Self:
         """The same, with the host in each part."""

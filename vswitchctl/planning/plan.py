@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
 
@@ -22,6 +23,8 @@ from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.views import PlanView
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import desired_with, own_part
+from vswitchctl.planning.declared.addresses import renumbered_members
+from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.libvirt_networks import with_networks, without_networks
 from vswitchctl.planning.numbers import CandidateNumbers
 from vswitchctl.planning.refuse import (
@@ -76,6 +79,11 @@ class _Live:
         return noted
 
 
+def _placed(candidate: Stored, known: Stored | None) -> Stored:
+    """Return the candidate with the members and the migrations of the stored topology."""
+    return candidate if known is None else relocated(with_members(candidate, known.members), known.moves)
+
+
 class Planner:
     """Thread-safe: holds the loop's lock, but not while a remote switch is asked."""
 
@@ -109,24 +117,33 @@ class Planner:
         impact=True says what that means for traffic and for the switch.
         """
         intent = self._read()
-        candidate = self._candidate(document, intent)
+        known = intent.get(document.topology.name)
+        unjoined = self._without_members(document, intent)
+        candidate = _placed(unjoined, known)
+        # The hosts give the members new addresses just after the apply, if the old addresses no longer fit.
+        members = renumbered_members(known, unjoined.topology) if known is not None else ()
+        settled = candidate
+        if known is not None and members is not known.members:
+            settled = _placed(unjoined, replace(known, members=members))
         declared = self._here(document.topology, candidate)
         with self._loop.lock:
             host = self._observed()
             desired = self._desired(candidate, declared, intent, host)
             view = self._view(candidate, desired, host, flows=flows)
             if impact:
-                view = with_impact(intent, candidate, view, desired)
+                view = with_impact(intent, settled, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
-        joined = shared_lan_warnings(document.topology, intent.get(document.topology.name))
-        known = intent.get(document.topology.name)
-        lost = lost_members(known, candidate.topology, candidate.refused)
+        joined = shared_lan_warnings(document.topology, known)
+        lost = lost_members(known, settled.topology, settled.refused)
         machines = *machine_warnings(declared, host.facts.vms), *lost
         warnings = (*view.warnings, *joined, *machines)
         former = known.declared if known is not None else None
         chosen = changed_addresses(candidate.declared, former)
         kept = () if document.exact else standalone_nodes(document.topology, former)
-        return view.model_copy(update={"warnings": warnings, "addresses": chosen, "kept": kept})
+        difference = declared_plan(known, settled, impact=impact)
+        return view.model_copy(
+            update={"warnings": warnings, "addresses": chosen, "kept": kept, "declared": difference}
+        )
 
     def _here(self, topology: Topology, candidate: Stored) -> Topology:
         return local_part(topology, self._loop.host, candidate.home)
@@ -141,6 +158,10 @@ class Planner:
 
         Raises InvalidTopology, and Conflict where a host runs too old a release for it.
         """
+        return _placed(self._without_members(document, intent), intent.get(document.topology.name))
+
+    def _without_members(self, document: TopologyDocument, intent: Intent) -> Stored:
+        """Return the candidate as the file declares it, without members and migrations."""
         topology = document.topology
         self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
         refuse_older_hosts(topology, intent.get(topology.name), self._hosts)
@@ -149,7 +170,7 @@ class Planner:
         topology = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
         home = stored.home or self._loop.host
         tags, zones, meters, vnis = self._numbers(self._declared.layout(topology), stored, home, intent)
-        candidate = Stored(
+        return Stored(
             topology,
             stored.generation,
             tags,
@@ -161,7 +182,6 @@ class Planner:
             failed=stored.failed,
             places=allocate_rules(topology, intent.get(topology.name)),
         )
-        return relocated(with_members(candidate, stored.members), stored.moves)
 
     def _desired(self, candidate: Stored, declared: Topology, intent: Intent, host: _Host) -> DesiredState:
         """This host's desired state with the candidate. Raises Conflict where it cannot be so.
@@ -228,7 +248,9 @@ class Planner:
         domains = ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
         changes = (*view.changes, *without_networks(stored, domains, self._loop.host))
         warnings = (*view.warnings, *lost_members(stored, None))
-        view = view.model_copy(update={"changes": changes, "warnings": warnings})
+        view = view.model_copy(
+            update={"changes": changes, "warnings": warnings, "declared": declared_plan(stored, None)}
+        )
         return view.beside(*self._remote.plan_destroy(stored))
 
     def _refuse(self, candidate: Stored, intent: Intent, host: _Host) -> None:

@@ -38,7 +38,7 @@ class Line(NamedTuple):
     to: str
 
 
-class _Joint(NamedTuple):
+class JointClass(NamedTuple):
     """Endpoints that are of one class before and of one class after; None where they are not there."""
 
     old: int | None
@@ -74,7 +74,7 @@ def impact(old: Topology, new: Topology) -> Impact:
     """The change from one topology to another; one without nodes stands for none."""
     traffic = kinds_of_traffic(old, new)
     old_matrix, after = Implied(old, traffic), Implied(new, traffic)
-    joint = _joint_classes(old_matrix, after)
+    joint = joint_classes(old_matrix, after)
     by_reason: dict[Reason, Line] = {}
     for a, sources in joint.items():
         for b, targets in joint.items():
@@ -91,18 +91,22 @@ def impact(old: Topology, new: Topology) -> Impact:
     return Impact(traffic, old_matrix, after, tuple(lines))
 
 
-def _joint_classes(old: Implied, new: Implied) -> dict[_Joint, list[PlacedEndpoint]]:
-    classes: dict[_Joint, list[PlacedEndpoint]] = {}
+def joint_classes(old: Implied, new: Implied) -> dict[JointClass, list[PlacedEndpoint]]:
+    """Group the endpoints that are treated alike both before and after the change."""
+    classes: dict[JointClass, list[PlacedEndpoint]] = {}
     for end in dict.fromkeys((*old.endpoints, *new.endpoints)):
-        key = _Joint(old.class_of.get(end), new.class_of.get(end))
+        key = JointClass(old.class_of.get(end), new.class_of.get(end))
         classes.setdefault(key, []).append(new.endpoints.get(end) or old.endpoints[end])
     return classes
 
 
 def _lines(
-    old: Implied, new: Implied, a: tuple[_Joint, list[PlacedEndpoint]], b: tuple[_Joint, list[PlacedEndpoint]]
+    old: Implied,
+    new: Implied,
+    a: tuple[JointClass, list[PlacedEndpoint]],
+    b: tuple[JointClass, list[PlacedEndpoint]],
 ) -> Iterator[Line]:
-    pairs = _count(a[1], b[1])
+    pairs = count_pairs(a[1], b[1])
     if not pairs:
         return
     source, to = next((x, y) for x in a[1] for y in b[1] if x.node != y.node)
@@ -129,7 +133,7 @@ def _verdicts(
     return None if a is None or b is None else implied.verdicts(source.end, to.end)
 
 
-def _count(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
+def count_pairs(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
     """Ordered pairs of different hosts."""
     sources_by_node, targets_by_node = _by_node(sources), _by_node(targets)
     own = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())

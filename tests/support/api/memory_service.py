@@ -73,6 +73,7 @@ from vswitchctl.model.vm_views import (
     NicRequest,
     VmView,
 )
+from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.reconcile.passes import Outcome, Pass, PassStep
 from vswitchctl.telemetry.journal import Journal
@@ -304,11 +305,13 @@ class MemoryService(DeclaredService):
         old = _entities(stored.document.topology) if stored else {}
         generation = stored.generation if stored else 0
         plan = _plan(document, old, _entities(document.topology), generation, flows)
-        return plan.model_copy(update={"impact": self.impact_view}) if impact else plan
+        declared = declared_plan(_intent(stored.document) if stored else None, _intent(document))
+        return plan.model_copy(update={"impact": self.impact_view if impact else None, "declared": declared})
 
     def plan_destroy(self, name: str) -> PlanView:
         stored = self._find(name)
-        return _plan(stored.document, _entities(stored.document.topology), {}, stored.generation, False)
+        plan = _plan(stored.document, _entities(stored.document.topology), {}, stored.generation, False)
+        return plan.model_copy(update={"declared": declared_plan(_intent(stored.document), None)})
 
     def apply(
         self,
@@ -507,6 +510,10 @@ def _entities(topology: Topology) -> dict[str, tuple[str, object]]:
     """Entity -> (kind of its resource, what is declared)."""
     nodes = {f"nodes/{name}": (KINDS[node.kind], node) for name, node in topology.nodes.items()}
     return nodes | {f"links/{link_name(link)}": ("veth", link) for link in topology.links}
+
+
+def _intent(document: TopologyDocument) -> StoredIntent:
+    return StoredIntent(document.topology, 0, {}, document.sources)
 
 
 def _plan(

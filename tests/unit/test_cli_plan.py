@@ -1,0 +1,75 @@
+"""The commands show a plan in the terms of the file, and ask for consent to what they have shown."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import Served, topology
+from tests.support.samples.changed_shop import SHOP, edited, stored
+from vswitchctl.cli.common.plain_client import Answer
+from vswitchctl.cli.plan import show_plan
+from vswitchctl.model.plan_views import DeclaredPlan
+from vswitchctl.model.views import ChangeView, FlowCount, PlanView
+from vswitchctl.planning.declared.view import declared_plan
+
+PORT = ChangeView(action="add", kind="port", name="br0:x1", entity="links/x", reason="declared, not there")
+DRIFT = PlanView(topology="shop", generation=1, changes=(PORT,), flows=(FlowCount(bridge="br0", add=2),))
+
+
+def as_plain_data(view: PlanView, exclude: set[str] | None = None) -> Any:
+    return json.loads(view.model_dump_json(exclude=exclude), object_hook=Answer)
+
+
+def test_both_clients_show_the_declared_change_and_no_device(capsys: pytest.CaptureFixture[str]) -> None:
+    declared = declared_plan(stored(SHOP), edited((", acls: postgres", "")))
+    view = DRIFT.model_copy(update={"declared": declared, "warnings": ("a warning",)})
+    for shown in (view, as_plain_data(view)):
+        show_plan(shown)
+        assert capsys.readouterr().out.splitlines() == [
+            "~ interface db1:eth0: acls: [postgres] -> []  (new.yaml:17)",
+            "Impact on traffic:",
+            "  gained all traffic except tcp 5432: web1:eth0 → db1:eth0",
+            "warning: a warning",
+            "Plan: 0 to add, 1 to change, 0 to remove",
+        ]
+
+
+def test_drift_is_described_in_a_sentence(capsys: pytest.CaptureFixture[str]) -> None:
+    show_plan(DRIFT.model_copy(update={"declared": DeclaredPlan()}))
+    assert "An apply would repair 1 device and 2 flows." in capsys.readouterr().out
+
+
+def test_the_plan_of_an_older_daemon_lists_its_devices(capsys: pytest.CaptureFixture[str]) -> None:
+    for shown in (DRIFT, as_plain_data(DRIFT, {"declared"})):
+        show_plan(shown)
+        printed = capsys.readouterr().out
+        assert "br0:x1" in printed
+        assert printed.splitlines()[-1] == "Plan: 1 to add, 0 to change, 0 to remove, 2 flows"
+
+
+def test_a_long_list_is_cut_and_says_so(cli: CommandLine) -> None:
+    file = cli.write_topology(bridges=("br-a", *(f"br{number}" for number in range(29))))
+    lines = cli.run("plan", file).out.splitlines()
+    assert sum(line.startswith("+ bridge ") for line in lines) == 20
+    assert "+ and 10 more bridges to add; --verbose lists all" in lines
+    assert cli.run("plan", file, "--verbose").out.count("+ bridge ") == 30
+
+
+def test_a_person_is_asked_about_a_change_that_needs_no_device_or_flow(cli: CommandLine, api: Served) -> None:
+    cli.run("apply", "--yes", cli.write_topology())
+    assert "Apply 'pair'?" not in cli.on_terminal("apply", "pair.yaml").out
+    file = cli.write("pair.yaml", yaml.safe_dump({**topology(), "description": "new"}))
+    assert cli.run("plan", file).code == 0
+    refused = cli.on_terminal("apply", file, typed="n\n")
+    assert refused.code == 1 and 'description: "" -> new' in refused.out
+    assert api.service.topology("pair").document.description == ""
+
+
+def test_a_change_of_dhcp_options_is_not_an_empty_plan() -> None:
+    declared = declared_plan(stored(SHOP), edited(("dhcp: true", "dhcp: {ntp: 10.1.0.5}")))
+    assert not PlanView(topology="shop", generation=1, changes=(), declared=declared).empty

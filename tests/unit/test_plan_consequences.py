@@ -1,0 +1,120 @@
+"""A plan says which traffic is gained and lost, and which interfaces get other addresses."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.support.samples.changed_shop import SHOP, edited, stored
+from vswitchctl.cli.plan_text import address_lines, traffic_lines
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.members import Member
+from vswitchctl.planning.declared import traffic as traffic_module
+from vswitchctl.planning.declared.addresses import renumbered_members
+from vswitchctl.planning.declared.view import declared_plan
+from vswitchctl.planning.vm_protection import lost_members
+from vswitchctl.topology.members import with_members
+
+MEMBER = Member("", "shop", "lan", "", "uuid", "vm1", "52:54:00:00:00:01", "", "10.1.0.50/24", 40000, 9, 1)
+
+
+def traffic(new: Stored, old: Stored | None = None) -> list[str]:
+    lines = traffic_lines(declared_plan(old or stored(SHOP), new).traffic, verbose=True)
+    return [" ".join("".join(text for text, _ in line).split()) for line in lines][1:]
+
+
+def addresses(old: Stored, new: Stored) -> list[str]:
+    lines = address_lines(declared_plan(old, new).addresses, verbose=True)
+    return ["".join(text for text, _ in line) for line in lines]
+
+
+def with_vm(*edits: tuple[str, str]) -> tuple[Stored, Stored]:
+    """Return the topology with a VM that joined by name, before and after the edits."""
+    old, new = with_members(stored(SHOP), (MEMBER,)), edited(*edits)
+    return old, with_members(new, renumbered_members(old, new.topology))
+
+
+def test_a_changed_port_loses_the_old_port_and_gains_the_new_port() -> None:
+    assert traffic(edited(("[5432]", "[3306]"))) == [
+        "lost tcp 5432: web1:eth0 → db1:eth0",
+        "lost tcp 15432: outside → db1:eth0, NAT address 198.51.100.10",
+        "gained tcp 3306: web1:eth0 → db1:eth0",
+    ]
+
+
+def test_a_removed_acl_gains_also_the_protocols_that_no_rule_names() -> None:
+    assert traffic(edited((", acls: postgres", ""))) == [
+        "gained all traffic except tcp 5432: web1:eth0 → db1:eth0"
+    ]
+
+
+def test_the_ports_of_a_floating_ip_are_named() -> None:
+    assert traffic(edited(("[80, 443]", "[80, 8000-8100]"))) == [
+        "lost tcp 443: db1:eth0 → web1:eth0",
+        "lost tcp 443: outside → web1:eth0, NAT address 198.51.100.11",
+        "gained tcp 8000-8100: db1:eth0 → web1:eth0",
+        "gained tcp 8000-8100: outside → web1:eth0, NAT address 198.51.100.11",
+    ]
+
+
+def test_a_new_nat_address_replaces_the_old_address() -> None:
+    lines = traffic(edited(("nat: 198.51.100.10", "nat: 198.51.100.20")))
+    assert "lost all traffic: db1:eth0 → outside, NAT address 198.51.100.10" in lines
+    assert "gained all traffic: db1:eth0 → outside, NAT address 198.51.100.20" in lines
+
+
+def test_the_ip_version_is_named_if_only_one_version_changes() -> None:
+    dual_stack = (
+        ("[10.1.0.0/24]", '[10.1.0.0/24, "fd00::/64"]'),
+        ("10.1.0.11/24", '[10.1.0.11/24, "fd00::11/64"]'),
+        ("10.1.0.12/24", '[10.1.0.12/24, "fd00::12/64"]'),
+    )
+    new = edited(*dual_stack, ("ports: [5432]", "ports: [5432], from: 0.0.0.0/0"))
+    assert traffic(new, edited(*dual_stack)) == ["lost tcp 5432 (IPv6): web1:eth0 → db1:eth0"]
+
+
+def test_a_large_topology_is_not_analysed_unless_the_caller_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+    bridges = "".join(f"  b{number}: {{kind: bridge}}\n" for number in range(traffic_module.MAX_NODES))
+    large = ("nodes:\n", f"nodes:\n{bridges}")
+    old, new = edited(large), edited(large, ("[5432]", "[3306]"))
+    assert declared_plan(old, new, impact=True).traffic
+    monkeypatch.delattr(traffic_module, "all_kinds_of_traffic")  # The first step of the analysis.
+    assert declared_plan(old, new).traffic is None
+    (line,) = traffic_lines(None, verbose=False)
+    assert "not computed" in line[1][0] and "--impact" in line[1][0]
+
+
+def test_a_joined_vm_gets_an_address_of_the_new_subnet_and_keeps_its_peers() -> None:
+    old, new = with_vm(("10.1.0.", "10.7.0."))
+    (member,) = new.members
+    assert member.ip.startswith("10.7.0.")
+    assert addresses(old, new)[1:] == [
+        "address of db1:eth0: 10.1.0.12/24 -> 10.7.0.12/24. "
+        "The namespace changes at once, and connections that use the old address end.",
+        f"address of vm1: 10.1.0.50/24 -> {member.ip}. If the VM is running, it has no network on this "
+        "interface until it renews its DHCP lease, which takes at most 60 minutes.",
+    ]
+    assert traffic(new, old) == []
+
+
+def test_a_joined_vm_whose_address_the_file_takes_gets_another_address() -> None:
+    old, new = with_vm(("10.1.0.12/24", "10.1.0.50/24"))
+    assert addresses(old, new)[-1].startswith("address of vm1: 10.1.0.50/24 -> 10.1.0.")
+    assert list(lost_members(old, new.topology, new.refused)) == []
+
+
+def test_a_vm_without_dhcp_must_be_configured() -> None:
+    old, new = with_vm(("10.1.0.", "10.7.0."), (", dhcp: true", ""))
+    assert addresses(old, new)[-1].endswith("until you configure the new address in the VM.")
+
+
+def test_a_joined_vm_that_finds_no_free_address_loses_its_network() -> None:
+    old, new = with_vm(("10.1.0.", "10.7.0."), ("libvirt: true", "libvirt: true, range: 10.7.0.11-10.7.0.12"))
+    (warning,) = lost_members(old, new.topology, new.refused)
+    assert warning.startswith("nodes/vm1: ") and "has no network" in warning
+
+
+def test_a_change_of_policy_does_not_examine_the_members() -> None:
+    old = replace(stored(SHOP), members=(MEMBER,))
+    assert renumbered_members(old, edited(("[5432]", "[3306]")).topology) is old.members

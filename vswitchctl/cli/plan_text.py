@@ -1,0 +1,121 @@
+"""The text of a plan in the terms of the topology file.
+
+An apply prints this text without loading pydantic, so the functions read only the JSON fields of the views.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from vswitchctl.model.plan_views import AddressChange, DeclaredChange, FieldChange, TrafficChange
+
+Line = list[tuple[str, str]]
+"""The texts of a line, each with its style."""
+
+MARKS: Final = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-", "red")}
+
+MAX_LINES: Final = 20
+"""The number of lines that each list has without --verbose, for example the list of added namespaces."""
+
+MAX_VALUE_LENGTH: Final = 240
+"""The length at which a value of an added or removed object is cut without --verbose."""
+
+NOT_SET: Final = "(not set)"
+
+
+def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterator[Line]:
+    """Yield a line for each change. Each kind and action has its own limit, so that none is hidden."""
+    totals = Counter((change.kind, change.action) for change in changes)
+    seen = Counter[tuple[str, str]]()
+    for change in changes:
+        group = change.kind, change.action
+        seen[group] += 1
+        mark, style = MARKS[change.action]
+        if verbose or seen[group] <= MAX_LINES:
+            yield [(f"{mark} {_title(change)}", style), (_details(change, verbose), "")]
+        elif seen[group] == MAX_LINES + 1:
+            more = totals[group] - MAX_LINES
+            yield [(mark, style), (f" {_more(more, change.kind)} to {change.action}; {_HINT}", "")]
+
+
+def change_text(change: DeclaredChange) -> str:
+    """Return the complete line of one change, without styles."""
+    return f"{MARKS[change.action][0]} {_title(change)}{_details(change, True)}"
+
+
+def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterator[Line]:
+    """Yield a line for each interface that gets other addresses."""
+    for change in changes if verbose else islice(changes, MAX_LINES):
+        old, new = (", ".join(addresses) or "none" for addresses in (change.old, change.new))
+        yield [("address ", "bold"), (f"of {change.name}: {old} -> {new}. {change.consequence}", "")]
+    if not verbose and len(changes) > MAX_LINES:
+        yield [(f"{_more(len(changes) - MAX_LINES, 'interface')} with other addresses; {_HINT}", "")]
+
+
+def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> Iterator[Line]:
+    """Yield the summary of the impact. `changes` is None if the daemon has not computed it."""
+    heading = ("Impact on traffic:", "bold")
+    if changes is None:
+        yield [
+            heading,
+            (" not computed, because the topology is large. Run vswitchctl plan with --impact.", ""),
+        ]
+        return
+    yield [heading] if changes else [heading, (" none between the endpoints, and none through NAT.", "")]
+    for gained, word, style in ((False, "lost", "red"), (True, "gained", "green")):
+        chosen = [change for change in changes if change.gained == gained]
+        for change in chosen if verbose else chosen[:MAX_LINES]:
+            yield [(f"  {word:6} ", style), (_traffic_text(change), "")]
+        if not verbose and len(chosen) > MAX_LINES:
+            yield [(f"  {word:6} ", style), (f"{_more(len(chosen) - MAX_LINES, 'line')}; {_HINT}", "")]
+
+
+def action_counts(actions: Iterable[str]) -> str:
+    """Return a text such as '3 to add, 1 to change, 0 to remove'."""
+    counts = Counter(actions)
+    return ", ".join(f"{counts[action]} to {action}" for action in MARKS)
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a text such as '1 flow' or '2 flows'."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+_HINT: Final = "--verbose lists all"
+
+
+def _more(count: int, noun: str) -> str:
+    return f"and {counted(count, f'more {noun}')}"
+
+
+def _title(change: DeclaredChange) -> str:
+    return f"{change.kind} {change.name}"
+
+
+def _details(change: DeclaredChange, verbose: bool) -> str:
+    context = f" {{{change.context}}}" if change.context else ""
+    fields = ", ".join(f"{field.key}: {_value(change, field, verbose)}" for field in change.fields)
+    source = f"  ({'was ' if change.action == 'remove' else ''}{change.source})" if change.source else ""
+    return f"{context}{': ' if fields else ''}{fields}{source}"
+
+
+def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
+    if change.action == "change":
+        return f"{field.old or NOT_SET} -> {field.new or NOT_SET}"
+    text = field.new or field.old or ""
+    if verbose or len(text) <= MAX_VALUE_LENGTH:
+        return text
+    return f"{text[:MAX_VALUE_LENGTH]}... ({_HINT})"
+
+
+def _traffic_text(change: TrafficChange) -> str:
+    text = f"{change.traffic}: {change.source} → {change.to}"
+    if change.nat_address:
+        text += f", NAT address {change.nat_address}"
+    if change.pairs > 1:
+        text += f", {_more(change.pairs - 1, 'pair')} from {change.networks[0]} to {change.networks[1]}"
+    return text

@@ -1,0 +1,114 @@
+"""The interfaces that get other addresses, including VMs that joined a network by its name. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Final
+
+from vswitchctl.compiler.network_services import LEASE
+from vswitchctl.errors import Conflict
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.members import Member
+from vswitchctl.model.plan_views import AddressChange
+from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
+from vswitchctl.topology.free_addresses import NetworkAddresses
+from vswitchctl.topology.members import effective
+from vswitchctl.topology.sharing import shares_layout, sharing
+
+LEASE_MINUTES: Final = int(LEASE[:-1]) * {"m": 1, "h": 60}[LEASE[-1]]
+"""A client normally renews after half of this time. If the server's address changes too, or port security
+drops the request, the client starts again only when its lease expires (RFC 2131 section 4.4.5)."""
+
+
+def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]:
+    """Return the members with the addresses that their hosts will choose once `topology` is stored.
+
+    The hosts choose in the same way in `intent/member_rows.py`. If several hosts want the same free address,
+    the host that writes first gets it, and the result can then differ from this prediction.
+    """
+    if not stored.members or shares_layout(sharing(topology, stored.declared), stored.declared):
+        return stored.members
+    members = sorted(
+        effective(stored.members), key=lambda member: (member.network, member.domain, member.mac)
+    )
+
+    @cache
+    def addresses_of(network: str) -> NetworkAddresses:
+        addresses = NetworkAddresses(topology, network)
+        for member in members:
+            if member.network == network:
+                addresses.hold((member.domain, member.mac), member.ip.split())
+        return addresses
+
+    def renumbered(member: Member) -> Member:
+        if member.problem or member.network not in topology.networks:
+            return member
+        try:
+            chosen = addresses_of(member.network).choose(
+                (member.domain, member.mac), member.mac, member.ip.split()
+            )
+        except Conflict as error:
+            return member._replace(ip="", problem=str(error))
+        return member._replace(ip=" ".join(chosen))
+
+    return tuple(map(renumbered, members))
+
+
+def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
+    """Yield the interfaces whose addresses differ between two topologies, which include their members."""
+    if old.nodes is new.nodes:
+        return
+    # A VM's node gets another name if the file starts or stops declaring the VM. Its NICs stay the same.
+    renamed_nics = {
+        (node.tenant, mac): interface
+        for name, node in old.nodes.items()
+        if name not in new.nodes and isinstance(node, Vm)
+        for mac, interface in node.interfaces.items()
+    }
+    for name, node in new.nodes.items():
+        old_node = old.nodes.get(name)
+        if node is old_node or not isinstance(node, EndpointNode):
+            continue
+        old_interfaces = old_node.interfaces if isinstance(old_node, EndpointNode) else {}
+        for interface_name, interface in node.interfaces.items():
+            former = old_interfaces.get(interface_name) or renamed_nics.get((node.tenant, interface_name))
+            if former is None or set(former.ip) == set(interface.ip):
+                continue
+            end, is_vm = f"{name}:{interface_name}", isinstance(node, Vm)
+            yield AddressChange(
+                name=name if is_vm and len(node.interfaces) == 1 else end,
+                interface=end,
+                old=former.ip,
+                new=interface.ip,
+                consequence=(
+                    _vm_consequence(former, interface, _has_dhcp(old, former) and _has_dhcp(new, interface))
+                    if is_vm
+                    else _namespace_consequence(former, interface)
+                ),
+            )
+
+
+def _has_dhcp(topology: Topology, interface: Interface) -> bool:
+    return topology.networks[interface.network].dhcp is not None
+
+
+def _namespace_consequence(old: Interface, new: Interface) -> str:
+    if set(old.ip) <= set(new.ip):
+        return "The namespace gets the new address at once."
+    return "The namespace changes at once, and connections that use the old address end."
+
+
+def _vm_consequence(old: Interface, new: Interface, has_lease: bool) -> str:
+    if not new.ip:
+        return "The topology no longer gives the VM an address on this interface."
+    if set(new.ip) < set(old.ip):
+        return "The VM can no longer use the address that is removed."
+    until = (
+        f"until it renews its DHCP lease, which takes at most {LEASE_MINUTES} minutes"
+        if has_lease
+        else "until you configure the new address in the VM"
+    )
+    if old.ip and set(old.ip).isdisjoint(new.ip) and new.port_security:
+        return f"If the VM is running, it has no network on this interface {until}."
+    return f"If the VM is running, it does not use the new address {until}."

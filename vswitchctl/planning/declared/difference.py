@@ -1,0 +1,252 @@
+"""The difference between two topology documents, object by object. Pure.
+
+The comparison follows the fields of the document's model. A field that this module does not name is compared
+as a value of its object, so a new key of the topology file appears in plans without any change here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from pydantic import BaseModel
+
+from vswitchctl.model.nat import Forward
+from vswitchctl.model.plan_views import DeclaredChange, FieldChange
+from vswitchctl.model.policy import Rule
+from vswitchctl.model.topology import Interface, Link, Namespace, Router, Topology, link_name
+from vswitchctl.planning.declared.pairing import pair_ordered, pair_unordered
+from vswitchctl.planning.declared.values import field_changes, written, written_keys
+from vswitchctl.topology.routing import default_gateways
+
+SECTION_KINDS: Final = {
+    "hosts": "host",
+    "tenants": "tenant",
+    "networks": "network",
+    "nodes": "node",
+    "qos": "QoS profile",
+    "groups": "group",
+    "routers": "router",
+}
+
+PART_KEYS: Final = ("interfaces", "portgroups", "routes", "floating", "forwards")
+"""The keys of an object whose items are listed as changes of their own."""
+
+COSMETIC_KEYS: Final = frozenset({"description", "labels", "expect", "standalone"})
+"""The keys that have no effect on the network."""
+
+
+class Declaration(NamedTuple):
+    """A topology, and the 'file:line' of each of its entities."""
+
+    topology: Topology
+    sources: Mapping[str, str]
+
+
+class _Subject(NamedTuple):
+    """The object that a change is about. `path` is its key in the sources, if that is not the entity."""
+
+    kind: str
+    name: str
+    entity: str
+    path: str = ""
+
+
+def declared_changes(old: Declaration | None, new: Declaration | None) -> tuple[DeclaredChange, ...]:
+    """Return what differs between two documents. `old` is None for a first apply, and `new` for a destroy."""
+    return tuple(_Comparison(old, new).changes())
+
+
+class _Comparison:
+    """Compares two documents. In each method, `old` or `new` is None if that document lacks the object."""
+
+    def __init__(self, old: Declaration | None, new: Declaration | None) -> None:
+        self._old, self._old_sources = old or (None, {})
+        self._new, self._new_sources = new or (None, {})
+
+    def changes(self) -> Iterator[DeclaredChange]:
+        """Yield all changes, in the order of the document's sections."""
+        old, new = self._old, self._new
+        subject = _Subject("topology", getattr(new or old, "name", ""), "topology")
+        skipped = {*SECTION_KINDS, "links", "acls", *(() if old and new else ("name",))}
+        yield from self._object(subject, old, new, skipped)
+        for section in Topology.model_fields:
+            if section in SECTION_KINDS:
+                for name, old_entity, new_entity in _differing(old, new, section):
+                    yield from self._entity(section, name, old_entity, new_entity)
+            elif section == "links":
+                yield from self._links(getattr(old, section, ()), getattr(new, section, ()))
+            elif section == "acls":
+                for name, old_rules, new_rules in _differing(old, new, section):
+                    yield from self._acl(name, old_rules, new_rules)
+
+    def _entity(self, section: str, name: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
+        if old is not None and new is not None and type(old) is not type(new):
+            yield from self._entity(section, name, old, None)
+            yield from self._entity(section, name, None, new)
+            return
+        model = new or old
+        kind = model.kind if section == "nodes" else SECTION_KINDS[section]
+        entity = f"{section}/{name}"
+        stays = old is not None and new is not None
+        # An added or removed node is a single change that includes its interfaces and routes.
+        parts = [key for key in PART_KEYS if key in model.__dict__] if stays or section != "nodes" else []
+        subject = _Subject(kind, name, entity)
+        yield from self._object(subject, old, new, {"kind", *parts}, self._interface_order(old, new))
+        for key in parts:
+            yield from self._parts(subject, key, old, new)
+
+    def _parts(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
+        """Yield the changes of the items that an object has under one of the PART_KEYS."""
+        name, entity = owner.name, owner.entity
+        if key == "interfaces":
+            for part, old_part, new_part in _differing(old, new, key):
+                end = f"{name}:{part}"
+                yield from self._object(_Subject("interface", end, f"interfaces/{end}"), old_part, new_part)
+        elif key == "portgroups":
+            for part, old_part, new_part in _differing(old, new, key):
+                subject = _Subject("port group", f"{part} of {name}", entity, f"{entity}/{part}")
+                yield from self._object(subject, old_part, new_part)
+        elif key == "floating":
+            yield from self._floating_ips(owner, getattr(old, key, {}), getattr(new, key, {}))
+        else:
+            kind, name_of, skipped, prefix = _LISTS[key]
+            old_items, new_items = getattr(old, key, ()), getattr(new, key, ())
+            for old_index, new_index in pair_unordered(old_items, new_items, name_of):
+                old_item, new_item = _at(old_items, old_index), _at(new_items, new_index)
+                number = _number(old_index, new_index)
+                path = f"{entity}/{prefix}{number}" if isinstance(new or old, Router) else ""
+                subject = _Subject(kind, f"{name_of(new_item or old_item)} of {name}", entity, path)
+                yield from self._object(subject, old_item, new_item, skipped)
+
+    def _floating_ips(
+        self, router: _Subject, old: Mapping[str, str], new: Mapping[str, str]
+    ) -> Iterator[DeclaredChange]:
+        numbers = {address: number for side in (old, new) for number, address in enumerate(side, 1)}
+        for address, number in numbers.items():
+            old_target, new_target = old.get(address), new.get(address)
+            if old_target != new_target:
+                path = f"{router.entity}/floating/{number}"
+                subject = _Subject("floating IP", f"{address} of {router.name}", router.entity, path)
+                fields = [FieldChange(key="to", old=old_target, new=new_target)]
+                yield self._change(subject, old_target, new_target, fields)
+
+    def _links(self, old: Sequence[Link], new: Sequence[Link]) -> Iterator[DeclaredChange]:
+        for old_index, new_index in pair_unordered(old, new, link_name) if old is not new else ():
+            old_link, new_link = _at(old, old_index), _at(new, new_index)
+            link = new_link or old_link
+            if (old_link and new_link) or not _follows_from_interface(link):
+                subject = _Subject("link", " -- ".join(link.ends), f"links/{link_name(link)}")
+                yield from self._object(subject, old_link, new_link, {"ends"})
+
+    def _acl(
+        self, name: str, old: Sequence[Rule] | None, new: Sequence[Rule] | None
+    ) -> Iterator[DeclaredChange]:
+        entity = f"acls/{name}"
+        if old is None or new is None:
+            yield self._change(_Subject("ACL", name, entity), old, new, [])
+        for old_index, new_index in pair_ordered(old or (), new or ()):
+            old_rule, new_rule = _at(old or (), old_index), _at(new or (), new_index)
+            number = _number(old_index, new_index)
+            subject = _Subject("ACL rule", f"{name} #{number}", entity, f"{entity}/{number}")
+            if old_index is None or new_index is None:
+                yield from self._object(subject, old_rule, new_rule)
+                continue
+            fields = list(field_changes(old_rule, new_rule)) or [
+                FieldChange(key="position", old=str(old_index + 1), new=str(number))
+            ]
+            unchanged = written_keys(new_rule, {field.key.partition(".")[0] for field in fields})
+            context = ", ".join(f"{key}: {text}" for key, text in unchanged.items())
+            yield self._change(subject, old_rule, new_rule, fields, context)
+
+    def _interface_order(self, old: Any, new: Any) -> list[FieldChange]:
+        """Return a change if a new order of a namespace's interfaces moves its default route."""
+        if not isinstance(old, Namespace) or not isinstance(new, Namespace) or self._new is None:
+            return []
+        if list(old.interfaces) == list(new.interfaces) or old.interfaces.keys() != new.interfaces.keys():
+            return []
+        in_old_order = new.model_copy(
+            update={"interfaces": {name: new.interfaces[name] for name in old.interfaces}}
+        )
+        if set(default_gateways(self._new, in_old_order)) == set(default_gateways(self._new, new)):
+            return []
+        old_order, new_order = written(tuple(old.interfaces)), written(tuple(new.interfaces))
+        return [FieldChange(key="order of interfaces", old=old_order, new=new_order)]
+
+    def _object(
+        self,
+        subject: _Subject,
+        old: BaseModel | None,
+        new: BaseModel | None,
+        skipped: Collection[str] = (),
+        more_fields: Sequence[FieldChange] = (),
+    ) -> Iterator[DeclaredChange]:
+        """Yield the change of an object's own keys, if there is any."""
+        if old is not None and new is not None:
+            if fields := [*field_changes(old, new, skipped), *more_fields]:
+                yield self._change(subject, old, new, fields)
+        elif new is not None:
+            fields = [FieldChange(key=key, new=text) for key, text in written_keys(new, skipped).items()]
+            yield self._change(subject, old, new, fields)
+        elif old is not None:
+            fields = [FieldChange(key=key, old=text) for key, text in written_keys(old, skipped).items()]
+            yield self._change(subject, old, new, fields)
+
+    def _change(
+        self, subject: _Subject, old: object, new: object, fields: Sequence[FieldChange], context: str = ""
+    ) -> DeclaredChange:
+        sources = self._old_sources if new is None else self._new_sources
+        stays = old is not None and new is not None
+        return DeclaredChange(
+            action="change" if stays else "add" if old is None else "remove",
+            kind=subject.kind,
+            name=subject.name,
+            entity=subject.entity,
+            source=sources.get(subject.path) or sources.get(subject.entity) or None,
+            fields=tuple(fields),
+            context=context,
+            cosmetic=stays and all(_is_cosmetic(field, old, new) for field in fields),
+        )
+
+
+def _forward_name(forward: Forward) -> str:
+    address = f"{forward.address}:" if forward.address else ""
+    return f"{forward.protocol} {address}{forward.port}"
+
+
+_LISTS: Final[Mapping[str, tuple[str, Callable[[Any], str], Collection[str], str]]] = {
+    "routes": ("route", lambda route: str(route.to), {"to"}, ""),
+    "forwards": ("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
+}
+"""For each list: the kind and the name of its items, the keys in that name, and the prefix in the sources."""
+
+
+def _differing(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
+    """Yield the name, old item and new item of each entry that is not the same object in both mappings."""
+    old_items, new_items = getattr(old, key, {}), getattr(new, key, {})
+    if old_items is new_items:
+        return
+    yield from ((name, item, None) for name, item in old_items.items() if name not in new_items)
+    for name, item in new_items.items():
+        if old_items.get(name) is not item:
+            yield name, old_items.get(name), item
+
+
+def _at(items: Sequence[Any], index: int | None) -> Any:
+    return None if index is None else items[index]
+
+
+def _number(old_index: int | None, new_index: int | None) -> int:
+    """Return an item's position from 1: in the new list, or in the old list if the item is removed."""
+    return 1 + ((old_index or 0) if new_index is None else new_index)
+
+
+def _follows_from_interface(link: Link) -> bool:
+    """Check whether the model added the link for a VLAN interface. A file does not contain such links."""
+    return link.kind == "vlan" and link == Link(ends=link.ends, kind="vlan")
+
+
+def _is_cosmetic(field: FieldChange, old: object, new: object) -> bool:
+    if field.key == "ip" and isinstance(old, Interface) and isinstance(new, Interface):
+        return old.ip == new.ip  # The file names the address that `auto` had chosen, or the reverse.
+    return field.key.partition(".")[0] in COSMETIC_KEYS

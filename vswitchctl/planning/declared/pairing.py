@@ -1,0 +1,90 @@
+"""Decide which item of an old list corresponds to which item of a new list. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from difflib import SequenceMatcher
+from typing import Any, Final
+
+from pydantic import BaseModel
+
+from vswitchctl.planning.declared.values import meaning
+
+Pair = tuple[int | None, int | None]
+"""The index of an item in the old list and in the new list. An index is None if that list lacks the item."""
+
+MAX_EDITED_KEYS: Final = 2
+"""If more keys differ between two rules, one rule was removed and another rule was added."""
+
+MAX_EDIT_DISTANCE: Final = 10
+"""The number of new rules among which the edited version of an old rule is searched."""
+
+
+def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[Any], str]) -> list[Pair]:
+    """Return the items that differ between two lists without order. Items with the same name are paired."""
+    old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
+    changed: list[Pair] = []
+    # Most unchanged items are the same objects (topology/sharing.py), and comparing their ids is cheap.
+    identities: tuple[Callable[[Any], Hashable], ...] = (id, meaning, name_of)
+    for identity in identities if old and new else ():
+        pairs = _match({i: identity(old[i]) for i in old_indexes}, {i: identity(new[i]) for i in new_indexes})
+        paired_old = set(pairs.values())
+        old_indexes = [index for index in old_indexes if index not in paired_old]
+        new_indexes = [index for index in new_indexes if index not in pairs]
+        if identity is name_of:
+            changed = [(old_index, new_index) for new_index, old_index in pairs.items()]
+    return [*((index, None) for index in old_indexes), *changed, *((None, index) for index in new_indexes)]
+
+
+def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator[Pair]:
+    """Yield the rules that were removed, added, edited or moved.
+
+    A rule that only has another number, because rules before it were added or removed, is not yielded.
+    """
+    old_meanings, new_meanings = list(map(meaning, old)), list(map(meaning, new))
+    blocks = _differing_blocks(old_meanings, new_meanings)
+    moved = _match(
+        {index: old_meanings[index] for indexes, _ in blocks for index in indexes},
+        {index: new_meanings[index] for _, indexes in blocks for index in indexes},
+    )
+    moved_old = set(moved.values())
+    for old_indexes, new_indexes in blocks:
+        candidates = [index for index in new_indexes if index not in moved]
+        edited: dict[int, int] = {}
+        for old_index in (index for index in old_indexes if index not in moved_old):
+            distances = [_distance(old[old_index], new[index]) for index in candidates[:MAX_EDIT_DISTANCE]]
+            if distances and min(distances) <= MAX_EDITED_KEYS:
+                position = distances.index(min(distances))
+                edited[candidates[position]] = old_index
+                del candidates[: position + 1]  # Edited rules keep their order.
+            else:
+                yield old_index, None
+        for index in new_indexes:
+            yield moved.get(index, edited.get(index)), index
+
+
+def _differing_blocks(old: Sequence[Hashable], new: Sequence[Hashable]) -> list[tuple[range, range]]:
+    """Return the ranges of indexes at which two lists differ."""
+    # SequenceMatcher ignores items that are frequent in a long list, so the common ends are removed first.
+    shorter = min(len(old), len(new))
+    start = next((index for index in range(shorter) if old[index] != new[index]), shorter)
+    end = next((index for index in range(shorter - start) if old[~index] != new[~index]), shorter - start)
+    matcher = SequenceMatcher(a=old[start : len(old) - end], b=new[start : len(new) - end])
+    return [
+        (range(start + old_start, start + old_end), range(start + new_start, start + new_end))
+        for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes()
+        if tag != "equal"
+    ]
+
+
+def _match(old: dict[int, Hashable], new: dict[int, Hashable]) -> dict[int, int]:
+    """Return the old index for each new index with the same identity. Each old index is used once."""
+    indexes = defaultdict[Hashable, deque[int]](deque)
+    for index, identity in old.items():
+        indexes[identity].append(index)
+    return {index: indexes[identity].popleft() for index, identity in new.items() if indexes.get(identity)}
+
+
+def _distance(old: BaseModel, new: BaseModel) -> int:
+    return sum(value != new.__dict__[key] for key, value in old.__dict__.items())

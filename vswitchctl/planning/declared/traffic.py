@@ -1,0 +1,151 @@
+"""A summary of the traffic that a change allows or stops, with protocols and ports. Pure.
+
+Every plan includes this summary, so its cost is bounded unless the caller asks for the impact.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from ipaddress import IPv4Address
+from itertools import product
+from typing import Final
+
+from vswitchctl.model.plan_views import TrafficChange
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words
+from vswitchctl.topology.acl_verdicts import Rulings
+from vswitchctl.topology.traffic import Traffic
+from vswitchctl.verification.endpoints import PlacedEndpoint
+from vswitchctl.verification.expected_matrix import Implied
+from vswitchctl.verification.impact import count_pairs, joint_classes
+from vswitchctl.verification.outside import outside_ways
+
+MAX_NODES: Final = 200
+MAX_RULE_ITEMS: Final = 400
+"""The limit for the ACL rules and their ports together. Finding the kinds of traffic is quadratic in them."""
+
+MAX_OTHER_ITEMS: Final = 2_000
+"""The limit for the links, networks, addresses, group members, routes and NAT entries together."""
+
+MAX_VERDICTS: Final = 20_000
+"""The limit for the pairs of endpoint classes, multiplied by the kinds of traffic."""
+
+OUTSIDE: Final = "outside"
+
+_NatPath = tuple[bool, str, str, str]
+"""Whether the path is inbound, the endpoint, its outside address, and the service of a port forward."""
+
+
+def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[TrafficChange, ...] | None:
+    """Return the traffic that is lost, then the traffic that is gained.
+
+    If `bounded` is set and the topologies exceed this module's limits, return None.
+    """
+    if bounded and (_is_large(old) or _is_large(new)):
+        return None
+    kinds = all_kinds_of_traffic(old, new)
+    before, after = Implied(old, kinds), Implied(new, kinds)
+    classes = list(joint_classes(before, after).values())
+    if bounded and len(classes) ** 2 * len(kinds) > MAX_VERDICTS:
+        return None
+    changes = [*_between_endpoints(before, after, classes), *_through_nat(old, new, kinds)]
+    return tuple(sorted(_merged(changes), key=lambda change: (change.gained, -change.pairs)))
+
+
+def _is_large(topology: Topology) -> bool:
+    if len(topology.nodes) > MAX_NODES:
+        return True
+    if sum(1 + len(rule.ports) for rules in topology.acls.values() for rule in rules) > MAX_RULE_ITEMS:
+        return True
+    routers = topology.routers.values()
+    counts = (
+        len(topology.links),
+        *(1 + len(network.subnets) for network in topology.networks.values()),
+        *(len(interface.ip) + len(interface.acls) for interface in topology.endpoints().values()),
+        *(len(getattr(node, "routes", ())) for node in topology.nodes.values()),
+        *(len(group.members) + len(group.addresses) for group in topology.groups.values()),
+        *(1 + len(router.routes) + len(router.floating) for router in routers),
+        *(len(forward.to) for router in routers for forward in router.forwards),
+    )
+    return sum(counts) > MAX_OTHER_ITEMS
+
+
+def _between_endpoints(
+    before: Implied, after: Implied, classes: Sequence[Sequence[PlacedEndpoint]]
+) -> Iterator[TrafficChange]:
+    for sources, targets in product(classes, repeat=2):
+        pairs = count_pairs(sources, targets)
+        if not pairs:
+            continue
+        source, target = next((a, b) for a, b in product(sources, targets) if a.node != b.node)
+        old, new = _reaching(before, source.end, target.end), _reaching(after, source.end, target.end)
+        versions = {kind.version for kind in old | new}
+        for gained, changed in ((False, old - new), (True, new - old)):
+            if changed:
+                yield TrafficChange(
+                    gained=gained,
+                    traffic=traffic_words(changed, after.traffic, versions),
+                    source=source.end,
+                    to=target.end,
+                    pairs=pairs,
+                    networks=(source.network, target.network),
+                )
+
+
+def _reaching(matrix: Implied, source: str, target: str) -> set[Traffic]:
+    if source not in matrix.endpoints or target not in matrix.endpoints:
+        return set()
+    verdicts = matrix.verdicts(source, target)
+    return {kind for kind, verdict in zip(matrix.traffic, verdicts, strict=True) if verdict.reaches}
+
+
+def _through_nat(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iterator[TrafficChange]:
+    before, after = _nat_paths(old, kinds), _nat_paths(new, kinds)
+    for gained, topology, paths, others in ((False, old, before, after), (True, new, after, before)):
+        for path, allowed in paths.items():
+            inbound, end, address, service = path
+            changed, interface = allowed - others.get(path, set()), topology.interface(end)
+            if changed and interface is not None:
+                yield TrafficChange(
+                    gained=gained,
+                    traffic=service or traffic_words(changed, kinds, {4}),
+                    source=OUTSIDE if inbound else end,
+                    to=end if inbound else OUTSIDE,
+                    pairs=1,
+                    networks=(OUTSIDE, interface.network) if inbound else (interface.network, OUTSIDE),
+                    nat_address=address,
+                )
+
+
+def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath, set[Traffic]]:
+    """Return the traffic that the ACLs allow on each path through NAT. The next hop stands for the peer."""
+    paths = defaultdict[_NatPath, set[Traffic]](set)
+    if not any(router.outside for router in topology.routers.values()):
+        return paths
+    for way in outside_ways(topology):
+        if way.service:
+            paths[True, way.end, way.address, way.service].add(way.traffic)
+    rulings = Rulings(topology)
+    # `outside_ways` tries only a few ports, so with the ACLs it would omit paths that other ports can use.
+    for way in outside_ways(topology.model_copy(update={"acls": {}})):
+        interface = topology.interface(way.end)
+        if interface is not None and not way.service:
+            peer = rulings.bits(4, int(IPv4Address(way.peer)))
+            paths[way.incoming, way.end, way.address, ""].update(
+                kind
+                for kind in kinds
+                if kind.version == 4
+                and rulings.opens(interface.acls, kind, inward=way.incoming, peer=peer).passes
+            )
+    return paths
+
+
+def _merged(changes: Iterable[TrafficChange]) -> Iterable[TrafficChange]:
+    """Merge the changes of the same traffic between the same networks, and add up their pairs."""
+    merged: dict[object, TrafficChange] = {}
+    for change in changes:
+        key = change.gained, change.traffic, change.networks, change.nat_address
+        first = merged.get(key)
+        merged[key] = first.model_copy(update={"pairs": first.pairs + change.pairs}) if first else change
+    return merged.values()

@@ -1,0 +1,69 @@
+"""Divide all traffic into kinds, and describe a set of kinds by its protocols and ports. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.traffic import PORT_MAX, WITH_PORTS, Span, Traffic, kinds_of_traffic
+
+OTHER_PROTOCOLS: Final = "other protocols"
+UNNAMED_PROTOCOL: Final = -1
+"""The protocol number that stands for all protocols that no rule names."""
+
+ALL_PORTS: Final[Span] = (0, PORT_MAX)
+
+
+def all_kinds_of_traffic(old: Topology, new: Topology) -> tuple[Traffic, ...]:
+    """Return the kinds that the rules distinguish, and one kind for all IP protocols that no rule names."""
+    kinds = kinds_of_traffic(old, new)
+    versions = sorted({kind.version for kind in kinds} - {0})
+    return (*kinds, *(Traffic(OTHER_PROTOCOLS, version, UNNAMED_PROTOCOL) for version in versions))
+
+
+def traffic_words(chosen: Collection[Traffic], kinds: Sequence[Traffic], versions: Collection[int]) -> str:
+    """Describe some of the kinds, for example as 'icmp, tcp 80,443' or 'all traffic except tcp 5432'.
+
+    The IP version is named if the description does not apply to all `versions`.
+    """
+    words = {
+        version: _version_words([kind for kind in kinds if kind.version == version], chosen)
+        for version in sorted(versions)
+        if version
+    }
+    if not any(words.values()):
+        return "non-IP frames"
+    if len(set(words.values())) == 1:
+        return next(iter(words.values()))
+    return "; ".join(f"{text} (IPv{version})" for version, text in words.items() if text)
+
+
+def _version_words(kinds: Sequence[Traffic], chosen: Collection[Traffic]) -> str:
+    if not any(kind.protocol == UNNAMED_PROTOCOL and kind in chosen for kind in kinds):
+        return _protocol_words([kind for kind in kinds if kind in chosen])
+    exceptions = _protocol_words([kind for kind in kinds if kind not in chosen])
+    return f"all traffic except {exceptions}" if exceptions else "all traffic"
+
+
+def _protocol_words(kinds: Sequence[Traffic]) -> str:
+    words = [kind.name for kind in kinds if not kind.ports]
+    for name, protocol in WITH_PORTS.items():
+        spans = _joined(span for kind in kinds if kind.protocol == protocol for span in kind.ports)
+        if spans == [ALL_PORTS]:
+            words.append(name)
+        elif spans:
+            ports = ",".join(str(first) if first == last else f"{first}-{last}" for first, last in spans)
+            words.append(f"{name} {ports}")
+    return ", ".join(words)
+
+
+def _joined(spans: Iterable[Span]) -> list[Span]:
+    """Sort ranges of ports, and join adjacent ranges."""
+    joined: list[Span] = []
+    for first, last in sorted(spans):
+        if joined and joined[-1][1] + 1 == first:
+            joined[-1] = joined[-1][0], last
+        else:
+            joined.append((first, last))
+    return joined

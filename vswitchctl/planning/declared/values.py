@@ -1,0 +1,158 @@
+"""Compare the values of a topology document, and write them as a topology file does. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from functools import cache
+from typing import Any, Final
+
+from pydantic import BaseModel
+
+from vswitchctl.model.dhcp import Dhcp
+from vswitchctl.model.limits import BothWays, BurstBothWays, RateBothWays, burst_bits, dscp_number, rate_bits
+from vswitchctl.model.plan_views import FieldChange
+from vswitchctl.model.policy import Log, Peer
+from vswitchctl.model.topology import Interface
+
+UNORDERED_KEYS: Final = frozenset(
+    {
+        "addresses", "allowed", "chosen", "connects", "ends", "gateway", "members", "networks", "ports",
+        "range", "reachable", "reserved", "routes", "subnets", "to",
+    }
+)  # fmt: skip
+"""The keys of lists whose order has no meaning. A new order of any other list is a change."""
+
+MAX_LIST_ITEMS: Final = 8
+"""If an unordered list is longer than this, a change shows only the items that are added and removed."""
+
+
+_NUMBER_OF: Final[Mapping[str, Callable[[str], int]]] = {
+    "rate": rate_bits,
+    "min_rate": rate_bits,
+    "dscp": dscp_number,
+}
+_PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9_.:/-]+")
+
+
+def meaning(value: Any, key: str = "") -> Hashable:
+    """Return a form of the value of `key` that is equal for all spellings of that value."""
+    if isinstance(value, RateBothWays | BurstBothWays):
+        return tuple(text and burst_bits(text) for _, text in value)
+    if isinstance(value, BaseModel):
+        return tuple((name, meaning(item, name)) for name, item in value.__dict__.items())
+    if isinstance(value, dict):
+        return frozenset((name, meaning(item)) for name, item in value.items())
+    if isinstance(value, tuple):
+        return _list_meaning(value, key)
+    scalar: Hashable = _NUMBER_OF[key](value) if key in _NUMBER_OF and isinstance(value, str) else value
+    return scalar
+
+
+def _list_meaning(items: tuple[Any, ...], key: str) -> Hashable:
+    if key in UNORDERED_KEYS:
+        return frozenset(Counter(meaning(item, key) for item in items).items())
+    if key == "ip":  # The first address of each IP version is the source address of the interface.
+        return tuple(sorted(items, key=lambda address: ":" in address))
+    return tuple(map(meaning, items))
+
+
+def written(value: Any) -> str:
+    """Return a value in the flow style of YAML, without the keys that have their default value."""
+    if isinstance(value, str) and _PLAIN_TEXT.fullmatch(value):
+        return value
+    if isinstance(value, tuple):
+        return f"[{', '.join(map(written, value))}]"
+    if isinstance(value, dict):
+        return _mapping({name: written(item) for name, item in value.items()})
+    if isinstance(value, BaseModel):
+        return _written_object(value)
+    return json.dumps(value, ensure_ascii=False)
+
+
+def _written_object(model: BaseModel) -> str:
+    """Write an object in its short form, if it has one."""
+    if isinstance(model, Peer) and (model.cidr or not model.named):
+        return model.cidr or "any"
+    if isinstance(model, BothWays) and model.way(True) == model.way(False):
+        return written(model.way(True))
+    keys = written_keys(model)
+    return "true" if not keys and isinstance(model, Dhcp | Log) else _mapping(keys)
+
+
+def written_keys(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, str]:
+    """Return the written values of an object's keys, except the skipped keys and those with default value."""
+    defaults = _defaults(type(model))
+    keys = {
+        key: written(value)
+        for key, value in model.__dict__.items()
+        if key not in skipped
+        and (key not in defaults or not (value is defaults[key] or value == defaults[key]))
+    }
+    if isinstance(model, Interface) and keys.pop("chosen", None) is not None:
+        keys["ip"] = _written_addresses(model)
+    return keys
+
+
+def field_changes(old: BaseModel, new: BaseModel, skipped: Collection[str] = ()) -> Iterator[FieldChange]:
+    """Yield the keys that differ between two objects of the same class, except the skipped keys."""
+    if isinstance(old, Interface) and isinstance(new, Interface):
+        skipped = {*skipped, "ip", "chosen"}
+        if any(
+            meaning(getattr(old, key), key) != meaning(getattr(new, key), key) for key in ("ip", "chosen")
+        ):
+            yield FieldChange(key="ip", old=_written_addresses(old), new=_written_addresses(new))
+    for key in type(new).model_fields:
+        if key not in skipped:
+            yield from _value_changes(key, getattr(old, key), getattr(new, key))
+
+
+def _value_changes(key: str, old: Any, new: Any) -> Iterator[FieldChange]:
+    if old is new or meaning(old, key) == meaning(new, key):
+        return
+    if isinstance(old, BaseModel) and type(old) is type(new) and not isinstance(old, Peer | BothWays):
+        for change in field_changes(old, new):
+            yield change.model_copy(update={"key": f"{key}.{change.key}"})
+    elif isinstance(old, dict) and isinstance(new, dict):
+        for name in {**old, **new}:
+            yield from _value_changes(f"{key}.{name}", old.get(name), new.get(name))
+    elif key in UNORDERED_KEYS and _is_long_list(old, new):
+        yield FieldChange(key=key, old=_written_difference(old, new), new=_written_difference(new, old))
+    else:
+        yield FieldChange(
+            key=key, old=None if old is None else written(old), new=None if new is None else written(new)
+        )
+
+
+def _is_long_list(old: Any, new: Any) -> bool:
+    return isinstance(old, tuple) and isinstance(new, tuple) and min(len(old), len(new)) > MAX_LIST_ITEMS
+
+
+def _written_difference(items: tuple[Any, ...], others: tuple[Any, ...]) -> str:
+    """Write the items that the other list lacks, and count the remaining items."""
+    texts = list((Counter(map(written, items)) - Counter(map(written, others))).elements())
+    unchanged = len(items) - len(texts)
+    return f"[{', '.join([*texts, f'({unchanged} unchanged)'] if unchanged else texts)}]"
+
+
+def _written_addresses(interface: Interface) -> str:
+    """Write `ip`. The addresses that were chosen for `auto` follow in parentheses."""
+    if interface.chosen is None:
+        return written(interface.ip)
+    automatic = f"auto ({', '.join(interface.chosen)})" if interface.chosen else "auto"
+    return f"[{', '.join((*interface.declared_ip, automatic))}]" if interface.declared_ip else automatic
+
+
+def _mapping(texts: Mapping[str, str]) -> str:
+    return "{" + ", ".join(f"{key}: {text}" for key, text in texts.items()) + "}"
+
+
+@cache
+def _defaults(model: type[BaseModel]) -> dict[str, Any]:
+    return {
+        key: field.get_default(call_default_factory=True)
+        for key, field in model.model_fields.items()
+        if not field.is_required()
+    }

@@ -1,0 +1,30 @@
+"""Assemble the part of a plan that describes the change in the terms of the topology file. Pure."""
+
+from __future__ import annotations
+
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.plan_views import DeclaredPlan
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.declared.addresses import address_changes
+from vswitchctl.planning.declared.difference import Declaration, declared_changes
+from vswitchctl.planning.declared.traffic import traffic_changes
+
+
+def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = False) -> DeclaredPlan:
+    """Compare the stored topology with its successor. `old` is None for a first apply, `new` for a destroy.
+
+    If `impact` is set, the affected traffic is computed however large the topology is.
+    """
+    changes = declared_changes(_declaration(old), _declaration(new))
+    if all(change.cosmetic for change in changes):
+        return DeclaredPlan(changes=changes)
+    before, after = (Topology(name="none") if side is None else side.topology for side in (old, new))
+    return DeclaredPlan(
+        changes=changes,
+        addresses=tuple(address_changes(before, after)),
+        traffic=traffic_changes(before, after, bounded=not impact),
+    )
+
+
+def _declaration(stored: Stored | None) -> Declaration | None:
+    return None if stored is None else Declaration(stored.declared, stored.sources)
