@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated
-from vswitchctl.inventory.exhausted_ports import LASTING, ExhaustedPorts, findings
+from vswitchctl.inventory.exhausted_ports import LASTING, ExhaustedPorts
 from vswitchctl.inventory.loops import Seen
 from vswitchctl.model.counters import BridgeCounts
 from vswitchctl.model.events import EventKind
@@ -36,7 +36,7 @@ def test_packets_count_for_the_kind_of_their_rule_on_all_bridges() -> None:
     assert found == {"floating": (2, 20), "forward": (10, 100), "source": (8, 80), "dropped": (10, 100)}
 
 
-def test_exhausted_ports_are_an_event_when_they_begin_and_a_finding_while_they_last() -> None:
+def test_exhausted_ports_are_an_event_when_they_begin() -> None:
     clock = [0.0]
     ports, journal = ExhaustedPorts(lambda: clock[0]), Journal()
     dropped = iter([7, 7, 9, 12, 12, 12])  # 7 of them before this daemon started
@@ -54,9 +54,9 @@ def test_exhausted_ports_are_an_event_when_they_begin_and_a_finding_while_they_l
     assert [len(one.exhausted) for one in seen] == [0, 0, 1, 1, 1, 0]
     (event,) = journal.after(0).events
     assert (event.kind, event.entity) == (EventKind.NAT_EXHAUSTED, "routers/edge")
-    (finding,) = findings(seen[3].exhausted)
-    assert finding.found in event.message and finding.remedy in event.message
-    _, _, remedy = finding.remedy.partition("nat: ")
+    (router,) = seen[3].exhausted
+    assert router.text in event.message and router.remedy in event.message
+    _, _, remedy = router.remedy.partition("nat: ")
     pool = remedy.partition(";")[0]
     larger = load_text(POOL.replace("198.51.100.2-5", pool)).require()
     assert larger.routers["edge"].nat == pool == "198.51.100.2-198.51.100.9"

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
-from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.nat import EXHAUSTED_RULE, MAX_POOL, pool_range
 from vswitchctl.model.state import Owner
@@ -28,6 +27,10 @@ class ExhaustedRouter(NamedTuple):
     source: str | None
 
     @property
+    def owner(self) -> Owner:
+        return Owner(self.topology, f"routers/{self.router}")
+
+    @property
     def text(self) -> str:
         """A sentence without its full stop."""
         return (
@@ -36,12 +39,17 @@ class ExhaustedRouter(NamedTuple):
         )
 
     @property
-    def remedy(self) -> str:
-        """With a pool of four addresses, or twice as many as there are."""
+    def larger_pool(self) -> str:
+        """A pool of four addresses, or of twice as many addresses as the router has."""
         first, last = pool_range(self.pool)
         end = first + min(max(4, 2 * (last - first + 1)), MAX_POOL) - 1
+        return f"{IPv4Address(first)}-{IPv4Address(end)}"
+
+    @property
+    def remedy(self) -> str:
+        """The remedy as a clause of an event's message."""
         return (
-            f"declare a larger pool of free addresses, e.g. nat: {IPv4Address(first)}-{IPv4Address(end)}; "
+            f"declare a larger pool of free addresses, e.g. nat: {self.larger_pool}; "
             "if it is the limit, 'vswitchctl doctor' says how to raise that"
         )
 
@@ -54,12 +62,13 @@ class ExhaustedPorts:
         self._lock = threading.Lock()
         self._dropped: Mapping[Owner, int] | None = None
         self._since: dict[Owner, float] = {}
+        self._pools: Mapping[Owner, str] = {}
 
     def __call__(
         self, intent: Intent, counts: Iterable[Mapping[int, tuple[int, int]]]
     ) -> tuple[ExhaustedRouter, ...]:
         """The routers without a free port now. counts: (packets, bytes) by cookie, of each bridge."""
-        routers = {Owner(one.topology, f"routers/{one.router}"): one for one in pooled(intent)}
+        routers = {router.owner: router for router in pooled(intent)}
         marks = {owner: cookie(owner, EXHAUSTED_RULE) for owner in routers}
         of_bridges = tuple(counts)
         dropped = {
@@ -70,13 +79,23 @@ class ExhaustedPorts:
             # What was counted before this daemon looked may be long ago.
             before = dropped if self._dropped is None else self._dropped
             self._since |= {owner: now for owner, count in dropped.items() if count > before.get(owner, 0)}
+            # The drops with a former pool say nothing about the present pool.
+            pools = {owner: router.pool for owner, router in routers.items()}
             self._since = {
                 owner: moment
                 for owner, moment in self._since.items()
-                if owner in routers and now - moment < LASTING
+                if owner in pools
+                and self._pools.get(owner, pools[owner]) == pools[owner]
+                and now - moment < LASTING
             }
-            self._dropped = dropped
+            self._dropped, self._pools = dropped, pools
             return tuple(routers[owner] for owner in sorted(self._since))
+
+    def drop_ages(self) -> dict[Owner, float]:
+        """Return the seconds since the last drop was noticed, for each router that counts as exhausted."""
+        now = self._clock()
+        with self._lock:
+            return {owner: now - moment for owner, moment in self._since.items()}
 
 
 def pooled(intent: Intent) -> Iterator[ExhaustedRouter]:
@@ -85,12 +104,3 @@ def pooled(intent: Intent) -> Iterator[ExhaustedRouter]:
         for router, declared in stored.topology.routers.items():
             if declared.nat is not None:
                 yield ExhaustedRouter(name, router, declared.nat, stored.source(f"routers/{router}"))
-
-
-def findings(found: Iterable[ExhaustedRouter]) -> Iterator[FindingView]:
-    """Findings for `doctor`."""
-    for one in found:
-        yield FindingView(
-            area="switch", check="ports of NAT", level="warning", found=one.text, remedy=one.remedy,
-            topology=one.topology, entity=f"routers/{one.router}", source=one.source,
-        )  # fmt: skip

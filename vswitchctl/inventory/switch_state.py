@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
 from vswitchctl.drivers.openflow.counters import QueueCount
@@ -28,6 +28,8 @@ from vswitchctl.model.connection_views import (
     QueueView,
 )
 from vswitchctl.model.domains import Addresses, VifKey
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Vm
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
 from vswitchctl.reconcile.loop import Loop
@@ -66,13 +68,18 @@ class SwitchStateService:
         learned, refused = self.macs(MacQuery(kind="learned")), self.macs(MacQuery(kind="refused"))
         bpdus = tuple(bpdu_ports(names, self._learned))
         found = seen_faults(learned, refused, names.intent, names.host, bpdus)
-        return found._replace(exhausted=self._exhausted(names))
+        return found._replace(exhausted=self._exhausted(names.intent, names.bridges))
 
-    def _exhausted(self, names: HostNames) -> tuple[ExhaustedRouter, ...]:
+    def nat_drop_ages(self, intent: Intent, bridges: Iterable[str]) -> Mapping[Owner, float]:
+        """Return the seconds since each router last dropped a connection in its NAT. Raises Unreachable."""
+        self._exhausted(intent, bridges)
+        return self._exhausted_ports.drop_ages()
+
+    def _exhausted(self, intent: Intent, bridges: Iterable[str]) -> tuple[ExhaustedRouter, ...]:
         """Only where a router has source NAT a switch is read. Raises Unreachable."""
-        bridges = sorted(names.bridges) if any(pooled(names.intent)) else ()
-        counts = [self._loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}) for name in bridges]
-        return self._exhausted_ports(names.intent, counts)
+        names = sorted(bridges) if any(pooled(intent)) else ()
+        counts = [self._loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}) for name in names]
+        return self._exhausted_ports(intent, counts)
 
     def _read_learned(self, bridge: str) -> FlowDump:
         return self._loop.at(bridge).openflow.dump_tables(bridge, TABLES)

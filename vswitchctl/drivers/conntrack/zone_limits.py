@@ -35,6 +35,10 @@ class ZoneLimits:
         except (OSError, ValueError):
             return 0
 
+    def total(self) -> int:
+        """Return the number of connections in all zones. Only the userspace datapath has this command."""
+        return int(self._appctl("dpctl/ct-get-nconns", self._datapath))
+
     def read(self) -> dict[int, ZoneCount]:
         """Zone -> count and limit, of zones with a limit. Connections from before the limit may not count."""
         text = self._appctl("dpctl/ct-get-limits", self._datapath)

@@ -5,9 +5,15 @@ from __future__ import annotations
 from functools import partial
 
 from vswitchctl.health.observer import HealthSources, Observer
+from vswitchctl.health.routing.gateways import GatewayObserver
+from vswitchctl.health.routing.nat import NatObserver
 from vswitchctl.health.routing.next_hops import observe_next_hops
 
 
 def observers(sources: HealthSources) -> list[Observer]:
     """Return the observers of this package."""
-    return [Observer(("next-hop",), partial(observe_next_hops, sources.loop))]
+    return [
+        Observer(("gateway",), GatewayObserver(sources.loop).observe),
+        Observer(("next-hop",), partial(observe_next_hops, sources.loop)),
+        Observer(("nat",), NatObserver(sources).observe),
+    ]

@@ -1,0 +1,122 @@
+"""Observe whether the source NAT of each router has room for new connections.
+
+Both datapaths report a conntrack zone that has reached its limit. A lack of free ports shows only in the
+connections that are dropped, and only the userspace datapath counts them (`openflow_apps/nat.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Final, NamedTuple
+
+from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
+from vswitchctl.errors import Unreachable
+from vswitchctl.health.observer import HealthSources, HostSnapshot
+from vswitchctl.inventory.exhausted_ports import ExhaustedRouter, pooled
+from vswitchctl.model.conntrack import ZoneCount
+from vswitchctl.model.health import Blockage, Health, HealthView
+from vswitchctl.model.state import Owner
+from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.time_scale import scaled
+
+RETRY_INTERVAL: Final = scaled(6.0)
+"""A drop counts for this many seconds. A resolver tries again after 5 s (resolv.conf(5)), and TCP sends its
+first retries after 1, 2 and 4 s (RFC 6298)."""
+
+MIN_CONNECTIONS: Final = 256
+"""A router with fewer connections cannot have used all ports of a range."""
+
+REMAINING_SHARE: Final = 0.9
+"""The pool counts as full between the retries while this share of the router's connections remains."""
+
+
+class NatUsage(NamedTuple):
+    """The state of one router's NAT.
+
+    `drop_age` is the number of seconds since the last drop, or None if there was no drop in the last minute.
+    `limit` is the maximum of `connections`, or 0 if there is none.
+    """
+
+    drop_age: float | None
+    connections: int = 0
+    limit: int = 0
+
+
+class NatJudge:
+    """Decides whether a NAT is full. It remembers how many connections each router had during its drops."""
+
+    def __init__(self) -> None:
+        self._peaks: dict[Owner, int] = {}
+        """The value is 0 if the limit caused the drops, because the limit itself shows when that ends."""
+
+    def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
+        view = partial(
+            HealthView, topology=router.topology, entity=router.owner.entity, kind="nat", name=router.pool
+        )
+        at_limit = 0 < usage.limit <= usage.connections
+        if not self._drops_continue(router.owner, usage, at_limit) and not at_limit:
+            return view(health=Health.OK)
+        if at_limit:
+            why = f"it has reached its limit of {usage.limit} connections"
+            remedy = (
+                "End the connections that are not needed (vswitchctl conns lists them). To raise the limit, "
+                f"follow the remedy of: vswitchctl doctor --host {host}"
+            )
+        else:
+            why = (
+                f"no port of {router.pool} is free towards their destination, or its connection table is full"
+            )
+            remedy = (
+                f"Declare a larger pool of free addresses, such as 'nat: {router.larger_pool}', or end the "
+                "connections that are not needed (vswitchctl conns lists them)."
+            )
+        return view(
+            health=Health.DEGRADED,
+            reason=f"the NAT of router {router.router} drops new connections on host {host}: {why}",
+            remedy=remedy,
+            cause=f"nat:{router.owner.text}",
+            blocks=(Blockage(nat_router=router.router),),
+        )
+
+    def _drops_continue(self, owner: Owner, usage: NatUsage, at_limit: bool) -> bool:
+        """Check for a recent drop, or for an older drop whose cause remains: clients retry ever later."""
+        if usage.drop_age is None:
+            self._peaks.pop(owner, None)
+            return False
+        is_recent = usage.drop_age < RETRY_INTERVAL
+        if at_limit:
+            self._peaks[owner] = 0
+        elif owner not in self._peaks or (is_recent and self._peaks[owner]):
+            self._peaks[owner] = max(self._peaks.get(owner, 1), usage.connections)
+        peak = self._peaks[owner]
+        return is_recent or (peak >= MIN_CONNECTIONS and usage.connections >= REMAINING_SHARE * peak)
+
+
+class NatObserver:
+    """Reads the drops and the connection counts of the routers that have source NAT."""
+
+    def __init__(self, sources: HealthSources) -> None:
+        self._sources = sources
+        self._judge = NatJudge()
+
+    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+        routers = list(pooled(snapshot.intent))
+        topologies = {router.topology for router in routers}
+        all_bridges = snapshot.last_pass.desired.ovs.bridges
+        bridges = {name: spec for name, spec in all_bridges.items() if spec.owner.topology in topologies}
+        if not bridges:
+            return
+        for name in bridges:
+            if not self._sources.loop.at(name).openflow.connected(name):  # Reading would wait for a session.
+                raise Unreachable(f"bridge {name} has no OpenFlow session")
+        drop_ages = self._sources.switch_state.nat_drop_ages(snapshot.intent, bridges)
+        appctl = self._sources.appctl
+        limits = [limits_of(datapath, appctl) for datapath in bridge_of_each(bridges)]
+        # Open vSwitch counts a zone only if the zone has a limit. Without limits, there is only one tenant.
+        needs_total = drop_ages and "netdev" in bridge_of_each(bridges)
+        total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
+        for router in routers:
+            zone = snapshot.intent[router.topology].zones.get(router.owner.entity)
+            count = max((zones[zone] for zones in limits if zone in zones), default=total)
+            yield self._judge.view(router, NatUsage(drop_ages.get(router.owner), *count), snapshot.host)
