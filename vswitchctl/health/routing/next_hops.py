@@ -31,7 +31,10 @@ def observe_next_hops(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView
 
     probes = snapshot.last_pass.desired.next_hop_probes
     replied, errors = probe_next_hops([probe for probe in probes if _can_send(probe)], openflow_of)
-    return judge_next_hops(snapshot, replied, errors)
+    # An apply or a migration may have moved a next hop meanwhile. Its silence at the old port means nothing.
+    current = set(loop.current()[0].desired.next_hop_probes)
+    valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
+    return judge_next_hops(snapshot, valid, replied, errors)
 
 
 def _can_send(probe: NextHopProbe) -> bool:
@@ -39,11 +42,14 @@ def _can_send(probe: NextHopProbe) -> bool:
 
 
 def judge_next_hops(
-    snapshot: HostSnapshot, replied: Collection[Address], errors: Mapping[str, Unreachable]
+    snapshot: HostSnapshot,
+    all_probes: Sequence[NextHopProbe],
+    replied: Collection[Address],
+    errors: Mapping[str, Unreachable],
 ) -> Iterator[HealthView]:
     """Return a view for each next hop of each router. `errors` has the bridges that could not be read."""
     probes_by_hop: dict[tuple[Owner, Address], list[NextHopProbe]] = defaultdict(list)
-    for probe in snapshot.last_pass.desired.next_hop_probes:
+    for probe in all_probes:
         if probe.owner.topology in snapshot.intent:
             probes_by_hop[probe.owner, address_of(probe)].append(probe)
     for (owner, address), probes in probes_by_hop.items():
