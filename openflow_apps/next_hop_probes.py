@@ -13,7 +13,6 @@ from openflow_apps.floating import source_flows
 from openflow_apps.icmp_arp_tcp_replies import who_has
 from openflow_apps.next_hop import reply_flow
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.cookies import cookie
@@ -41,12 +40,16 @@ _COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for vers
 
 
 def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
-    """Return a flow for each next hop with a declared MAC. The other next hops have flows that learn it."""
-    return iter(dict.fromkeys(_counting_flow(probe) for probe in probes if probe.mac))
+    """Return a flow for each next hop with a declared MAC. The other next hops have flows that learn it.
+
+    If several routers share a next hop, its flow belongs to the last of them.
+    """
+    flows = (_counting_flow(probe) for probe in probes if probe.mac)
+    return iter({flow.key: flow for flow in flows}.values())
 
 
 def _counting_flow(probe: NextHopProbe) -> Flow:
-    mark = cookie(Owner(probe.owner.topology, f"networks/{probe.network}"))  # Routers can share a next hop.
+    mark = cookie(probe.owner)
     return _COUNT[probe.version](mark, network=probe.tag, gateway_mac=probe.gateway[1], address=probe.address)
 
 

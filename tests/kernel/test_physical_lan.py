@@ -75,10 +75,15 @@ def test_the_gateway_is_at_another_uplink_when_its_own_is_pulled(stack: Stack, t
         found = run("ip", "-n", "outside", "neigh", "show", GATEWAY)
         return next((side for side in "lr" if topology.lan_gateway_mac("web", f"up-{side}") in found), "")
 
+    def health() -> set[tuple[str, str]]:
+        return {(view["kind"], view["health"]) for view in stack.get("/health?kind=gateway&kind=next-hop")}
+
     first = answering()
     assert first
+    assert health() == {("gateway", "ok"), ("next-hop", "ok")}
     run("ip", "link", "set", f"port-{first}", "down")
     until(lambda: answering() == "lr".replace(first, ""), "the other one announces itself")
+    until(lambda: health() == {("gateway", "degraded"), ("next-hop", "ok")}, "the redundancy is lost")
     run("ip", "link", "set", f"port-{first}", "up")
     until(lambda: answering() == first, "it is back")
     until_pinged("outside", "10.2.0.12", "by the first one again")

@@ -133,8 +133,11 @@ def test_translations_are_counted_and_exhausted_ports_are_an_event(translated: S
 
         until(counted, "each kind has counted")
 
+        connections = appctl(translated, "dpctl/dump-conntrack")
+        zones = set(re.findall(r"198\.51\.100\.10,.*(zone=\d+)", connections))
+        assert len(zones) == 1, "only the router red is limited"
+
         def exhausted() -> list[dict[str, Any]]:
-            zones = re.findall(r"zone=\d+", appctl(translated, "dpctl/ct-get-limits"))
             appctl(
                 translated, "dpctl/ct-set-limits", *(f"{zone},limit=1" for zone in zones)
             )  # till the next look

@@ -131,10 +131,10 @@ def judge_gateway(
     hosts = sorted({peer.host for peer in lost})
     names = f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
     if silent:
-        symptom = f"receives no heartbeats from {names}"
+        symptom = f"receives no heartbeats from {'its other uplink' if hosts == [own.host] else names}"
         remedy = (
-            f"Check the connection of host {own.host} and of {names} to the LAN. Check that the physical "
-            "switches forward the heartbeats, which go to the multicast address 01:23:20:00:00:30."
+            f"Check the connection to the LAN on {', '.join(sorted({own.host, *hosts}))}. Check that the "
+            "physical switches forward the heartbeats to the multicast address 01:23:20:00:00:30."
         )
     else:
         symptom = f"gets no reply from the daemon of {names}, which therefore cannot take over"
