@@ -52,7 +52,7 @@ def test_nics_with_where_they_are(cli: CommandLine) -> None:
     assert (result.code, result.err) == (0, "")
     header, bare, first, second, third, *reasons = (line.rstrip() for line in result.out.splitlines())
     assert header.split() == [
-        "DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "ADDRESSES", "ENTITY",
+        "DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "HEALTH", "ADDRESSES", "ENTITY",
     ]  # fmt: skip
     assert first.split() == [
         "db", "1", "running", MAC, "vnet0", "br-a", "web", "in-sync", "10.1.0.5/24",

@@ -19,13 +19,17 @@ from vswitchctl.cli.common.output import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from rich.text import Text
 
+    from vswitchctl.cli.common.client import Client
+    from vswitchctl.model.health import HealthView
     from vswitchctl.model.vm_views import NicView, VmView
 
-VM_COLUMNS = ("DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "ADDRESSES", "ENTITY")
+    NicHealth = Mapping[tuple[str, str, str], HealthView]
+
+VM_COLUMNS = ("DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "HEALTH", "ADDRESSES", "ENTITY")
 NETWORK_COLUMNS = ("NAME", "ACTIVE", "FORWARD", "BRIDGE", "KIND", "PORT GROUPS", "TOPOLOGY")
 
 vm_app = typer.Typer(help="Virtual machines of libvirt's: list them, attach and detach NICs.")
@@ -49,33 +53,50 @@ def choose(ctx: typer.Context) -> None:
 
 @vm_app.command("list")
 def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOption = False) -> None:
-    """List domains and their NICs: TAP, bridge, network, status, addresses."""
+    """List domains and their NICs: TAP, bridge, network, status, health, addresses."""
     from vswitchctl.model.vm_views import VmView
 
     with context.client(ctx) as client:
         views = client.list("/vms", VmView)
+        health = {} if json else _read_health(client)
     if json:
         print_json(views)
         return
-    rows = [(view, row) for view in views for row in _rows(view)]
+    rows = [(view, row) for view in views for row in _rows(view, health)]
     print_views(VM_COLUMNS, [row for _, row in rows], [view for view, _ in rows])
     _print_reasons(views)
+    for part in health.values():
+        if part.is_fault:
+            print_text(f"{part.entity} is {part.health}: {part.reason}")
 
 
-def _rows(view: VmView) -> Iterator[Sequence[str | Text]]:
+def _read_health(client: Client) -> NicHealth:
+    """Return the health of the VM interfaces by host, topology and entity."""
+    from vswitchctl.errors import NotFound
+    from vswitchctl.model.health import HealthView
+
+    try:
+        parts = client.list("/health", HealthView, {"kind": "vm-interface"})
+    except NotFound:  # A daemon of an older release does not report health.
+        return {}
+    return {(part.host, part.topology, part.entity): part for part in parts}
+
+
+def _rows(view: VmView, health: NicHealth) -> Iterator[Sequence[str | Text]]:
     head = (view.domain, view.state or "not defined")
     for nic in view.nics:
-        yield (*head, *_nic(nic))
+        yield (*head, *_nic(nic, health.get((view.host, nic.topology, nic.entity))))
     if not view.nics:
-        yield (*head, "", "", "", "", "", "", "")
+        yield (*head, "", "", "", "", "", "", "", "")
 
 
-def _nic(nic: NicView) -> Sequence[str | Text]:
+def _nic(nic: NicView, part: HealthView | None) -> Sequence[str | Text]:
     status = status_text(nic.status) if nic.status is not None else "not declared"
     said = f" ({nic.addresses_from})" if nic.addresses_from not in ("", "topology") else ""
     entity = f"{nic.topology}/{nic.entity}" if nic.topology else ""
     addresses = ", ".join(nic.addresses) + said
-    return nic.mac, nic.device, nic.bridge, nic.network, status, addresses, entity
+    health = status_text(part.health) if part is not None else ""
+    return nic.mac, nic.device, nic.bridge, nic.network, status, health, addresses, entity
 
 
 def _print_reasons(views: Sequence[VmView]) -> None:

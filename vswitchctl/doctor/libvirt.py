@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.health.services.libvirt import needs_libvirt
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.host_facts import HostFacts
-from vswitchctl.model.topology import Vm
 
 _finding = partial(FindingView, area="libvirt", check="libvirt")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    needed = any(
-        isinstance(node, Vm) for stored in facts.intent.values() for node in stored.topology.nodes.values()
-    )
+    needed = needs_libvirt(facts.intent)
     for uri, reason in sorted(facts.libvirt.items()):
         if not reason:
             yield _finding(level="ok", found=f"{uri} answers")

@@ -20,6 +20,9 @@ from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
 SLAAC_LENGTH = 64
 """RFC 4291 section 2.5.1: interface identifiers have 64 bits, so hosts form addresses in a /64 alone."""
 
+NO_ADDRESS_LEFT = "no address is left"
+"""The error of a full pool begins with these words. Hosts store that error as the reason of a refused NIC."""
+
 
 def bare(text: str) -> str:
     """An address without its prefix length."""
@@ -174,7 +177,7 @@ class SubnetPool:
             position = self._next_try[position]
         what = "the range" if self._has_range else f"subnet {self._subnet}"
         raise Conflict(
-            f"no address is left in {what} of network '{self._name}'",
+            f"{NO_ADDRESS_LEFT} in {what} of network '{self._name}'",
             "widen 'range'" if self._has_range else "add another subnet, or remove interfaces",
         )
 

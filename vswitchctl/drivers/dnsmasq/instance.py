@@ -13,9 +13,10 @@ import pwd
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -89,6 +90,30 @@ class Instance:
         """Its process, None where it does not run in the namespace that has the name now."""
         pid = read_pid(self.pidfile, PROGRAM)
         return pid if pid is not None and runs_in(pid, self.namespace) else None
+
+    @property
+    def problem(self) -> str:
+        """Return why dnsmasq cannot serve its network, or '' if its process runs."""
+        pid = self.pid
+        if pid is None:
+            try:
+                find_dnsmasq()
+            except UserError as error:
+                return str(error)
+            return "dnsmasq does not run"
+        with suppress(FileNotFoundError, ProcessLookupError):
+            state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]  # See proc(5).
+            if state == "T":
+                return "dnsmasq was stopped by a signal"
+        return ""
+
+    @property
+    def age(self) -> float:
+        """Return the seconds since dnsmasq was last started, or 0 if it is being started now."""
+        try:
+            return time.time() - self.pidfile.stat().st_mtime
+        except FileNotFoundError:
+            return 0.0
 
     @property
     def wanted(self) -> bool:
@@ -251,15 +276,8 @@ def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
     problems: dict[str, str] = {}
     for instance in instances(directory):
         owner = instance.owner
-        if not owner or problems.get(owner):
-            continue
-        problems[owner] = ""
-        if instance.pid is None:
-            try:
-                find_dnsmasq()
-                problems[owner] = "dnsmasq does not run"
-            except UserError as error:
-                problems[owner] = str(error)
+        if owner and not problems.get(owner):
+            problems[owner] = instance.problem
     return problems
 
 

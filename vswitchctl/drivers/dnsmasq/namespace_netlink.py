@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Final, TypeVar
 
-from pyroute2.netlink import NLM_F_ACK, NLM_F_REQUEST
-
-from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import HEADER
-from vswitchctl.drivers.netns import enter
+from vswitchctl.drivers.netlink.channel import Channel, within
 from vswitchctl.errors import VswitchctlError
 
 DEVICE: Final = "eth0"
@@ -22,20 +17,14 @@ Result = TypeVar("Result")
 
 def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Result:
     """Call the action with a netlink channel, in a thread that has entered the namespace. Raises OSError."""
+    results: list[Result] = []
 
-    def enter_and_call() -> Result:
+    def call() -> None:
         try:
-            enter(namespace)
             with closing(Channel(0)) as channel:
-                return action(channel)
+                results.append(action(channel))
         except VswitchctlError as error:
             raise OSError(str(error)) from error
 
-    with ThreadPoolExecutor(1) as thread:  # The thread stays in the namespace, so it must not be reused.
-        return thread.submit(enter_and_call).result()
-
-
-def send_request(channel: Channel, message_type: int, flags: int, body: bytes) -> bytes:
-    """Send one request, and return the body of the reply. Raises OSError if the kernel refuses."""
-    header = HEADER.pack(HEADER.size + len(body), message_type, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0)
-    return channel.ask(header + body)
+    within(namespace, call)
+    return results[0]

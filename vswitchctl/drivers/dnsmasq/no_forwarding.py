@@ -15,9 +15,9 @@ from typing import Final
 
 from pyroute2.netlink import NLM_F_CREATE, rtnl
 
-from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, send_request, with_channel_in
+from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_channel_in
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL, attribute
+from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
 
 RULE_PRIORITY: Final = 1
@@ -51,7 +51,7 @@ def stop_forwarding(channel: Channel) -> None:
         if not any(map(_is_blackhole, _read_rules(channel, family))):
             rule = _blackhole_header(family) + b"".join(attribute(*pair) for pair in _RULE_ATTRIBUTES.items())
             # If the daemon and the keeper add the rule at the same time, the duplicate does no harm.
-            send_request(channel, rtnl.RTM_NEWRULE, NLM_F_CREATE, rule)
+            channel.ask(request(rtnl.RTM_NEWRULE, NLM_F_CREATE, rule))
 
 
 def ip_families() -> list[socket.AddressFamily]:

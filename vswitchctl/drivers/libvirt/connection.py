@@ -78,6 +78,8 @@ class Connection:
         self.told = LibvirtState(silent=f"libvirt at {uri} has not answered yet")
         self.paused: dict[str, tuple[float, int]] = {}
         self.left: set[str] = set()
+        self.attempted = threading.Event()
+        """This event is set when the first attempt to connect has succeeded or failed."""
         self._on_change = on_change
         self._on_leaving = on_leaving or on_change
         self._wake = threading.Condition()
@@ -106,6 +108,11 @@ class Connection:
             self._closing = True
             self._wake.notify_all()
         self._thread.join(timeout)
+
+    @property
+    def handle(self) -> Any:
+        """Return libvirt's connection object, or None while there is no connection."""
+        return self._connection
 
     def find(self, uuid: str) -> Any:
         """libvirt's object of a domain, for calls in the caller's thread. Raises Unreachable."""
@@ -155,11 +162,13 @@ class Connection:
                 self._coming.add(uuid)
             self._mark(uuid)
 
-    def refresh(self, timeout: float) -> None:
-        """Read everything, and wait for that: some changes cause no event, as of a NIC's link state."""
+    def refresh(self, timeout: float, uuids: Collection[str] | None = None) -> None:
+        """Read these domains, or everything, and wait. Some changes, such as a link state, cause no event."""
         with self._wake:
             self._refreshes += 1
-            wanted, self._all = self._refreshes, True
+            wanted = self._refreshes
+            self._all |= uuids is None
+            self._dirty.update(uuids or ())
             self._wake.notify_all()
             self._wake.wait_for(lambda: self._refreshed >= wanted or self._connection is None, timeout)
 
@@ -264,10 +273,11 @@ class Connection:
             with self._wake:
                 self._asked.intersection_update(names)  # events were lost with a former connection
                 self._coming.intersection_update(names)
-                self._refreshed = asked
-                self._wake.notify_all()
         else:
             self._publish(self._read(dirty | self._begun() if starting else dirty, None), is_new=has_left)
+        with self._wake:
+            self._refreshed = asked
+            self._wake.notify_all()
         self._delay = 0.0
 
     def _connect(self) -> None:
@@ -294,6 +304,7 @@ class Connection:
             LOG.info("libvirt at %s reports no changes of its networks: %s", self.uri, error)
         with self._wake:
             self._all = True
+        self.attempted.set()
         LOG.info("connected to libvirt at %s", self.uri)
 
     def _fail(self, why: str) -> None:
@@ -305,6 +316,7 @@ class Connection:
                 self.told.domains, self.told.networks, f"libvirt at {self.uri} does not answer: {why}"
             )
         )
+        self.attempted.set()
 
     def _disconnect(self) -> None:
         connection, self._connection = self._connection, None

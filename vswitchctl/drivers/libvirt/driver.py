@@ -16,6 +16,7 @@ import libvirt
 from vswitchctl.drivers.libvirt import calls, events
 from vswitchctl.drivers.libvirt.connection import Connection, LibvirtState
 from vswitchctl.drivers.libvirt.listening import transport
+from vswitchctl.drivers.libvirt.liveness import LivenessCheck
 from vswitchctl.drivers.libvirt.migrate import abort, migrate
 from vswitchctl.drivers.libvirt.own_networks import define, remove
 from vswitchctl.errors import Unreachable, UserError
@@ -66,6 +67,7 @@ class LibvirtDriver:
         self._kept: tuple[tuple[LibvirtState, ...], ObservedDomains] = ((), ObservedDomains())
         notify = on_change or (lambda: None)
         self._connections = [Connection(uri, notify, on_leaving) for uri in dict.fromkeys(uris)]
+        self.liveness = LivenessCheck(self._connections)
 
     def read(self) -> ObservedDomains:
         """The observed domains; the same object as last time if nothing changed. Never blocks or raises."""
@@ -103,11 +105,13 @@ class LibvirtDriver:
         """Have `read` report early that a domain which starts comes from another host. Does not block."""
         self._connection(domain).ask_incoming(domain.uuid)
 
-    def refresh(self) -> None:
-        """Read everything, for some changes have no event. Blocks for two seconds at most."""
-        until = time.monotonic() + REFRESH_SECONDS
+    def refresh(self, uuids: AbstractSet[str] | None = None, timeout: float = REFRESH_SECONDS) -> None:
+        """Read these domains, or everything, because some changes cause no event. Block until the timeout."""
+        until = time.monotonic() + timeout
         for connection in self._connections:
-            connection.refresh(max(0.0, until - time.monotonic()))
+            own_uuids = None if uuids is None else uuids & connection.told.domains.keys()
+            if own_uuids is None or own_uuids:
+                connection.refresh(max(0.0, until - time.monotonic()), own_uuids)
 
     # -- calls in the caller's thread, which may block for as long as libvirtd does ------------------------
 

@@ -2,9 +2,20 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from vswitchctl.health.observer import HealthSources, Observer
+from vswitchctl.health.services.address_ranges import RangeObserver
+from vswitchctl.health.services.dhcp import observe_dhcp
+from vswitchctl.health.services.libvirt import observe_libvirt
+from vswitchctl.health.services.vm_interfaces import InterfaceObserver
 
 
 def observers(sources: HealthSources) -> list[Observer]:
     """Return the observers of this package."""
-    return []
+    return [
+        Observer(("libvirt",), partial(observe_libvirt, sources.loop)),
+        Observer(("dhcp",), partial(observe_dhcp, sources.loop)),
+        Observer(("address-range",), RangeObserver().observe),
+        Observer(("vm-interface",), InterfaceObserver(sources.loop).observe),
+    ]

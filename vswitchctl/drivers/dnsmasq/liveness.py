@@ -1,0 +1,59 @@
+"""Check that dnsmasq replies, with a DNS query from inside its own namespace.
+
+dnsmasq serves DHCP and DNS in one loop of one thread (dnsmasq 2.90, src/dnsmasq.c, main). A process that
+replies to a DNS query therefore also reads DHCP requests. A DHCP request would change its leases.
+"""
+
+from __future__ import annotations
+
+import selectors
+import socket
+import struct
+import time
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from typing import Final
+
+from vswitchctl.drivers.netns import enter
+from vswitchctl.errors import UserError
+
+_QUERY: Final = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + b"\x11vswitchctl-health\0" + struct.pack("!HH", 1, 1)
+"""A query for the A record of a name without a dot. `domain-needed` keeps dnsmasq from forwarding it."""
+
+_DNS_PORT: Final = 53
+_ATTEMPTS: Final = 8
+
+
+def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
+    """Return the namespaces whose dnsmasq replies. `addresses` maps each namespace to its service's address."""
+    with ExitStack() as stack:
+        with ThreadPoolExecutor(1) as thread:  # The thread stays in a namespace, so it must not be reused.
+            waiting = thread.submit(_open_sockets, addresses, stack).result()
+        opened = set(waiting)
+        selector = stack.enter_context(selectors.DefaultSelector())
+        for namespace, query_socket in waiting.items():
+            selector.register(query_socket, selectors.EVENT_READ, namespace)
+        for _ in range(_ATTEMPTS):
+            for namespace, query_socket in waiting.items():
+                with suppress(OSError):  # The address is missing, so the service counts as silent.
+                    query_socket.sendto(_QUERY, (addresses[namespace], _DNS_PORT))
+            deadline = time.monotonic() + timeout / _ATTEMPTS
+            while waiting and (events := selector.select(deadline - time.monotonic())):
+                for event, _ in events:
+                    selector.unregister(waiting.pop(event.data))
+        return opened - waiting.keys()
+
+
+def _open_sockets(addresses: Mapping[str, str], stack: ExitStack) -> dict[str, socket.socket]:
+    """Open a socket in each namespace that exists. It is not connected, so only a reply makes it readable."""
+    sockets = {}
+    for namespace, address in addresses.items():
+        try:
+            enter(namespace)
+        except UserError:
+            continue
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+        sockets[namespace] = stack.enter_context(socket.socket(family, kind))
+    return sockets

@@ -1,0 +1,44 @@
+"""Check that libvirtd replies now. The keepalive of a connection needs 20 seconds to notice a frozen daemon."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable
+from concurrent.futures import Future, wait
+
+import libvirt
+
+from vswitchctl.drivers.libvirt.connection import Connection
+
+
+class LivenessCheck:
+    """Keeps at most one call pending for each connection. Only one thread may use it at a time."""
+
+    def __init__(self, connections: Iterable[Connection]) -> None:
+        self._connections = tuple(connections)
+        self._calls: dict[str, Future[str]] = {}
+
+    def problems(self, timeout: float) -> dict[str, str]:
+        """Map each URI to the reason why its libvirtd does not reply, or to '' if it replies."""
+        for connection in self._connections:
+            if connection.uri not in self._calls or self._calls[connection.uri].done():
+                call = self._calls[connection.uri] = Future[str]()
+                threading.Thread(target=_call, args=(connection, call), name="libvirt", daemon=True).start()
+        wait(self._calls.values(), timeout)
+        silence = f"there was no reply within {timeout:g} seconds"
+        return {uri: call.result() if call.done() else silence for uri, call in self._calls.items()}
+
+
+def _call(connection: Connection, result: Future[str]) -> None:
+    connection.attempted.wait()
+    handle = connection.handle
+    if handle is None:
+        result.set_result(connection.told.silent.partition("does not answer: ")[2] or "it is not connected")
+        return
+    try:
+        # This call has a high priority, so busy workers do not delay it (src/remote/remote_protocol.x).
+        handle.getLibVersion()
+    except libvirt.libvirtError as error:
+        result.set_result(str(error))
+    else:
+        result.set_result("")

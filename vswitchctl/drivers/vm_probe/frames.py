@@ -1,0 +1,122 @@
+"""Build the frames that ask a VM for an address, and read the frames in which a VM names its addresses.
+
+No probe may look like an address conflict to a VM, or change the VM's cache entry for a real neighbour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_interface
+from typing import Any, Final
+
+from os_ken.lib.packet import arp, ethernet, icmpv6, in_proto, ipv6, packet, vlan
+from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IPV6
+
+PROBE_MAC: Final = "02:76:73:68:6c:74"
+"""The sender of all probes. This locally administered address contains the letters 'vshlt'."""
+
+_PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
+"""The interface identifier of PROBE_MAC (RFC 4291 appendix A)."""
+
+_PROBE_LINK_LOCAL: Final = str(IPv6Address(0xFE80 << 112 | _PROBE_IDENTIFIER))
+_BROADCAST, _ALL_NODES_MAC, _ALL_NODES = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "ff02::1"
+_SOLICITED_NODE: Final = int(IPv6Address("ff02::1:ff00:0"))
+_NO_ADDRESS: Final = "0.0.0.0"
+
+MAX_SEARCH_PREFIX: Final = 24
+"""A search asks for the addresses of the /24 that contains the expected address."""
+
+_ARP_TARGET: Final = slice(-4, None)
+
+
+@lru_cache(maxsize=8192)
+def unicast_probe(mac: str, tag: int, address: str) -> bytes:
+    """Return a frame that asks the NIC with this MAC address for an address such as '10.1.0.5/24'.
+
+    The frame names the NIC's own MAC address as the address for the reply, so the reply goes no further than
+    the switch port. An ARP probe with the receiver's own MAC address is not a conflict (RFC 5227 section
+    2.1.1), and its sender address 0.0.0.0 enters no cache. A host ignores a solicitation for a tentative
+    address if the solicitation has a unicast source (RFC 4862 section 5.4.3).
+    """
+    target = ip_interface(address).ip
+    if target.version == 4:
+        return _arp_request(mac, tag, mac, _NO_ADDRESS, str(target))
+    return _solicitation(mac, tag, mac, str(target), str(target))
+
+
+@lru_cache(maxsize=1024)
+def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
+    """Return the frames for a NIC that has ignored `unicast_probe`, perhaps because it has another MAC address.
+
+    Some systems also ignore ARP packets that contain their own MAC address. They receive an ordinary request
+    from the subnet's own address, which no host has.
+    """
+    interface = ip_interface(address)
+    target = str(interface.ip)
+    if interface.version == 6:
+        suffix = int(interface.ip) & 0xFFFFFF
+        group_mac = f"33:33:ff:{suffix.to_bytes(3, 'big').hex(':')}"
+        return (_solicitation(group_mac, tag, PROBE_MAC, str(IPv6Address(_SOLICITED_NODE | suffix)), target),)
+    probe = _arp_request(_BROADCAST, tag, mac, _NO_ADDRESS, target)
+    if interface.network.prefixlen > 30:
+        return (probe,)
+    return probe, _arp_request(_BROADCAST, tag, PROBE_MAC, str(interface.network.network_address), target)
+
+
+def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
+    """Yield frames that make a NIC reveal which address it has instead of the expected address."""
+    interface = ip_interface(address)
+    subnet = interface.network
+    if isinstance(subnet, IPv6Network):
+        # A host replies to a ping of all nodes from its address that is closest to the sender (RFC 6724).
+        source = IPv6Address(int(subnet.network_address) | _PROBE_IDENTIFIER & int(subnet.hostmask))
+        echo = icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=icmpv6.echo())
+        if source != interface.ip:
+            yield _icmpv6_frame(_ALL_NODES_MAC, tag, str(source), _ALL_NODES, echo)
+        return
+    # The probes differ only in their last field, and the library is slow at building hundreds of frames.
+    template = bytearray(unicast_probe(mac, tag, address)[: 46 if tag else 42])
+    neighbourhood = IPv4Network((int(interface.ip), max(subnet.prefixlen, MAX_SEARCH_PREFIX)), strict=False)
+    for candidate in neighbourhood:
+        template[_ARP_TARGET] = candidate.packed
+        yield bytes(template)
+
+
+def sender_of(frame: bytes) -> tuple[str, str] | None:
+    """Return the MAC address and the IP address that a VM claims in an ARP or ICMPv6 frame.
+
+    The frame is untrusted and has no VLAN tag. The offsets are those of RFC 826 and RFC 4861 section 4.4.
+    """
+    mac, ethertype = frame[6:12].hex(":"), int.from_bytes(frame[12:14], "big")
+    if ethertype == ETH_TYPE_ARP and len(frame) >= 42:
+        return mac, str(IPv4Address(frame[28:32]))
+    if ethertype == ETH_TYPE_IPV6 and len(frame) >= 62:
+        is_advertisement = frame[54] == icmpv6.ND_NEIGHBOR_ADVERT and len(frame) >= 78
+        return mac, str(IPv6Address(frame[62:78] if is_advertisement else frame[22:38]))
+    return None
+
+
+def _arp_request(destination: str, tag: int, sender_mac: str, sender: str, target: str) -> bytes:
+    request = arp.arp_ip(arp.ARP_REQUEST, sender_mac, sender, "00:00:00:00:00:00", target)
+    return _frame(destination, tag, ETH_TYPE_ARP, request)
+
+
+def _solicitation(destination_mac: str, tag: int, reply_mac: str, destination: str, target: str) -> bytes:
+    body = icmpv6.nd_neighbor(dst=target, option=icmpv6.nd_option_sla(hw_src=reply_mac))
+    message = icmpv6.icmpv6(icmpv6.ND_NEIGHBOR_SOLICIT, data=body)
+    return _icmpv6_frame(destination_mac, tag, _PROBE_LINK_LOCAL, destination, message)
+
+
+def _icmpv6_frame(destination_mac: str, tag: int, source: str, destination: str, message: Any) -> bytes:
+    header = ipv6.ipv6(nxt=in_proto.IPPROTO_ICMPV6, hop_limit=255, src=source, dst=destination)
+    return _frame(destination_mac, tag, ETH_TYPE_IPV6, header, message)
+
+
+def _frame(destination: str, tag: int, ethertype: int, *protocols: Any) -> bytes:
+    headers = [ethernet.ethernet(destination, PROBE_MAC, ETH_TYPE_8021Q if tag else ethertype)]
+    if tag:
+        headers.append(vlan.vlan(vid=tag, ethertype=ethertype))
+    frame = packet.Packet(protocols=[*headers, *protocols])
+    frame.serialize()
+    return bytes(frame.data)

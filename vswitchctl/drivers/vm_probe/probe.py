@@ -1,0 +1,87 @@
+"""Probe many VM interfaces at the same time, and collect the addresses that the VMs use."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Final
+
+from vswitchctl.drivers.vm_probe import frames
+from vswitchctl.drivers.vm_probe.tap_socket import TapSocket
+
+ATTEMPTS: Final = 5
+
+MAX_SEARCHES: Final = 16
+"""One call searches for the actual address of at most this many silent interfaces."""
+
+MAX_SENDERS: Final = 1024
+"""At most this many unexpected addresses are recorded for one device."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeTarget:
+    """An interface behind a TAP device. The addresses have the form '10.1.0.5/24', and `tag` is 0 if untagged."""
+
+    device: str
+    mac: str
+    tag: int
+    addresses: tuple[str, ...]
+    former_addresses: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeResult:
+    """`senders` maps each device to the IP addresses that its VM used, and these to the VM's MAC address.
+
+    `is_complete` is False if replies may have been lost because the host received too many frames.
+    """
+
+    senders: dict[str, dict[str, str]]
+    is_complete: bool = True
+
+
+def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeResult:
+    """Probe until each interface has replied in each of its IP versions, or until the timeout has passed."""
+    senders: dict[str, dict[str, str]] = {target.device: {} for target in targets}
+    expected = {
+        (target.device, address.partition("/")[0]): (number, ":" in address)
+        for number, target in enumerate(targets)
+        for address in target.addresses
+    }
+    waiting = set(expected.values())
+    started = time.monotonic()
+    with closing(TapSocket()) as taps:
+        for attempt in range(ATTEMPTS):
+            for position, (number, is_ipv6) in enumerate(sorted(waiting)):
+                search = attempt == 2 and position < MAX_SEARCHES
+                taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
+            # Sending can take most of an attempt's time, and the replies must still be read.
+            deadline = max(started + timeout * (attempt + 1) / ATTEMPTS, time.monotonic() + timeout / 10)
+            for device, frame in taps.receive(deadline):
+                sender = frames.sender_of(frame) if device in senders else None
+                if sender is None:
+                    continue
+                mac, address = sender
+                if (device, address) in expected or len(senders[device]) < MAX_SENDERS:
+                    senders[device][address] = mac
+                if (device, address) in expected:
+                    waiting.discard(expected[device, address])
+                if not waiting:
+                    return ProbeResult(senders)
+        return ProbeResult(senders, not taps.has_lost_frames())
+
+
+def _probes(target: ProbeTarget, is_ipv6: bool, attempt: int, search: bool) -> Iterator[bytes]:
+    """Yield the frames of one attempt. Only an interface that ignored two attempts receives broadcasts."""
+    addresses = [address for address in target.addresses if (":" in address) == is_ipv6]
+    for address in addresses:
+        yield frames.unicast_probe(target.mac, target.tag, address)
+        if attempt == 2:
+            yield from frames.broadcast_probes(target.mac, target.tag, address)
+    if attempt == 2:
+        for address in target.former_addresses:
+            yield frames.unicast_probe(target.mac, target.tag, address)
+    if search:
+        yield from frames.search_probes(target.mac, target.tag, addresses[0])

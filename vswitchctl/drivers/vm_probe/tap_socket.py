@@ -1,0 +1,107 @@
+"""A packet socket that sends frames to VMs, and receives their ARP and neighbour discovery frames.
+
+Linux passes a frame to packet sockets before tc filters, bridges and Open vSwitch see it (net/core/dev.c,
+__netif_receive_skb_core). The socket therefore also receives the frames that port security drops.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import socket
+import struct
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from vswitchctl.drivers.netlink import classic_bpf as bpf
+from vswitchctl.drivers.netlink.classic_bpf import Instruction
+
+# These numbers are from linux/if_ether.h, linux/if_packet.h, linux/sockios.h and asm-generic/socket.h.
+_ETH_P_ALL, _ETH_P_ARP, _ETH_P_IPV6 = 0x0003, 0x0806, 0x86DD
+_SOL_PACKET, _PACKET_STATISTICS, _PACKET_QDISC_BYPASS = 263, 6, 20
+_SO_ATTACH_FILTER, _SO_RCVBUFFORCE = 26, 33
+_SIOCGIFMTU: Final = 0x8921
+
+_ECHO_REPLY, _SOLICITATION, _ADVERTISEMENT = 129, 135, 136
+
+MAX_FRAME_BYTES: Final = 128
+MAX_BUFFER_BYTES: Final = 8 << 20
+"""The buffer holds the replies of several thousand VMs."""
+
+_FILTER: Final = bpf.assemble(
+    [
+        Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
+        Instruction(bpf.IF_EQUAL, socket.PACKET_OUTGOING, then="ignore"),
+        Instruction(bpf.LOAD_HALF, 12),
+        Instruction(bpf.IF_EQUAL, _ETH_P_ARP, then="receive"),
+        Instruction(bpf.IF_EQUAL, _ETH_P_IPV6, otherwise="ignore"),
+        Instruction(bpf.LOAD_BYTE, 20),
+        Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="ignore"),
+        Instruction(bpf.LOAD_BYTE, 54),
+        Instruction(bpf.IF_EQUAL, _ECHO_REPLY, then="receive"),
+        Instruction(bpf.IF_EQUAL, _SOLICITATION, then="receive"),
+        Instruction(bpf.IF_EQUAL, _ADVERTISEMENT, otherwise="ignore"),
+        "receive",
+        Instruction(bpf.RETURN, MAX_FRAME_BYTES),
+        "ignore",
+        Instruction(bpf.RETURN, 0),
+    ]
+)
+
+
+class TapSocket:
+    """One socket for all devices of the host. Its methods raise OSError."""
+
+    def __init__(self) -> None:
+        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
+        try:
+            program = ctypes.create_string_buffer(_FILTER, len(_FILTER))
+            pointer = struct.pack("HP", len(_FILTER) // bpf.INSTRUCTION_BYTES, ctypes.addressof(program))
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, pointer)
+            # A probe must not wait in the queue of a rate limit.
+            self._socket.setsockopt(_SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
+            try:
+                self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, MAX_BUFFER_BYTES)
+            except PermissionError:  # In a user namespace, net.core.rmem_max limits the buffer.
+                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MAX_BUFFER_BYTES)
+        except OSError:
+            self.close()
+            raise
+
+    def send(self, device: str, frames: Iterable[bytes]) -> None:
+        """Send frames to the VM behind a TAP device."""
+        self._socket.settimeout(0)
+        with suppress(OSError):  # The device is gone, down or full, so the VM counts as silent.
+            for frame in frames:
+                self._socket.sendto(frame, (device, 0))
+
+    def receive(self, deadline: float) -> Iterator[tuple[str, bytes]]:
+        """Yield each received frame with the name of its device, until the monotonic clock reaches `deadline`."""
+        while (seconds := deadline - time.monotonic()) > 0:
+            self._socket.settimeout(seconds)
+            try:
+                frame, (device, *_) = self._socket.recvfrom(MAX_FRAME_BYTES)
+            except TimeoutError:
+                return
+            yield device, frame
+
+    def has_lost_frames(self) -> bool:
+        """Check whether the buffer has overflowed since the last call."""
+        _, drops = struct.unpack("II", self._socket.getsockopt(_SOL_PACKET, _PACKET_STATISTICS, 8))
+        return bool(drops)
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+def read_mtus(devices: Iterable[str]) -> dict[str, int]:
+    """Return the MTU of each device that exists."""
+    mtus = {}
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+        for device in devices:
+            with suppress(OSError):
+                request = fcntl.ioctl(control, _SIOCGIFMTU, struct.pack("16s24x", device.encode()))
+                (mtus[device],) = struct.unpack_from("i", request, 16)
+    return mtus

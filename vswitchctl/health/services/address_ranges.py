@@ -1,0 +1,90 @@
+"""Observe whether the networks that VMs join by name have free addresses.
+
+Other networks get their addresses during an apply, which refuses a file whose range is too small.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from functools import partial
+from typing import Final
+
+from vswitchctl.errors import Conflict
+from vswitchctl.health.observer import HostSnapshot
+from vswitchctl.health.services.topology_cache import TopologyCache
+from vswitchctl.model.health import Health, HealthView
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.members import libvirt_names
+from vswitchctl.topology.address_pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.members import effective
+
+MAX_NAMED_VMS: Final = 5
+
+_ANY_MAC: Final = "52:54:00:00:00:00"
+
+
+def range_cause(topology: str, network: str) -> str:
+    """Return the cause of all faults that follow from a full address range. It is the same on all hosts."""
+    return f"address-range:{topology}/{network}"
+
+
+class RangeObserver:
+    """Derives the health of the address ranges from the topologies alone."""
+
+    def __init__(self) -> None:
+        self._cache = TopologyCache(lambda stored, _: list(judge_ranges(stored)))
+
+    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+        return self._cache.items(snapshot)
+
+
+def judge_ranges(stored: Stored) -> Iterator[HealthView]:
+    """Yield the health of each network that gives addresses to VMs that join it by name."""
+    topology = stored.topology
+    networks = [name for name in libvirt_names(topology) if topology.networks[name].subnets]
+    if not networks:
+        return
+    used_addresses, refused_vms = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
+    for interface in topology.endpoints().values():
+        used_addresses[interface.network].update(map(bare, interface.ip))
+    for member in effective(stored.members):
+        used_addresses[member.network].update(map(bare, member.ip.split()))
+        if member.problem.startswith(NO_ADDRESS_LEFT):
+            refused_vms[member.network].add(member.name)
+    named_addresses = NamedAddresses(topology)
+    for name in networks:
+        view = partial(
+            HealthView, kind="address-range", name=name, topology=topology.name, entity=f"networks/{name}"
+        )
+        if _has_free_address(NetworkPools(topology, name, named_addresses), used_addresses[name]):
+            yield view(health=Health.OK)  # The host of a refused VM is about to give it the free address.
+            continue
+        vms = sorted(refused_vms[name])
+        enlarge = "Widen the network's 'range'" if topology.networks[name].range else "Enlarge the subnet"
+        yield view(
+            health=Health.DOWN if vms else Health.DEGRADED,
+            reason=f"the address range of network {name} is full, so {_consequence(vms)}",
+            remedy=f"{enlarge} and apply the file, or undefine VMs that you no longer need. "
+            "A VM that is shut off keeps its address.",
+            cause=range_cause(topology.name, name),
+        )
+
+
+def _has_free_address(pools: NetworkPools, used_addresses: Collection[str]) -> bool:
+    """Check that another VM could join. It needs an address in every subnet."""
+    try:
+        for pool in pools.pools:
+            pool.free(_ANY_MAC, used_addresses)
+    except Conflict:
+        return False
+    return True
+
+
+def _consequence(refused_vms: list[str]) -> str:
+    if not refused_vms:
+        return "no further VM can join the network"
+    if len(refused_vms) == 1:
+        return f"VM {refused_vms[0]} has no address"
+    others = f" and {len(refused_vms) - MAX_NAMED_VMS} more" if len(refused_vms) > MAX_NAMED_VMS else ""
+    return f"the VMs {', '.join(refused_vms[:MAX_NAMED_VMS])}{others} have no address"

@@ -1,0 +1,105 @@
+"""Observe the DHCP and DNS service of each network on this host."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
+from vswitchctl.drivers.dnsmasq.liveness import replying_services
+from vswitchctl.drivers.processes.restart_log import RestartLog
+from vswitchctl.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.health.services.topology_cache import is_applied
+from vswitchctl.model.health import Blockage, Health, HealthView
+from vswitchctl.model.state import DesiredState, Owner, PortKey
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.time_scale import scaled
+
+REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
+"""This time also covers a restart of dnsmasq by the daemon or by the keeper."""
+
+IPV6_START_TIMEOUT: Final = scaled(4.0)
+"""A new IPv6 address is unusable until duplicate address detection ends, which takes up to two seconds."""
+
+
+def dhcp_cause(host: str, topology: str, network: str) -> str:
+    """Return the cause of all faults that follow from a network's stopped DHCP service."""
+    return f"dhcp:{host}:{topology}/{network}"
+
+
+def observe_dhcp(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    """Yield one view for each network. A network has one dnsmasq for each of its bridges on this host."""
+    desired = snapshot.last_pass.desired
+    if not desired.services:
+        return
+    ports_by_network: dict[Owner, list[PortKey]] = defaultdict(list)
+    addresses: dict[str, str] = {}
+    for port in desired.ovs.ports:
+        service = desired.services.get(port.name)  # The port and the namespace have the same name.
+        if service is not None and (address := _service_address(desired, service.owner, port)):
+            ports_by_network[service.owner].append(port)
+            addresses[port.name] = address
+    replying = replying_services(addresses, REPLY_TIMEOUT)
+    for owner, ports in sorted(ports_by_network.items()):
+        network = owner.entity.removeprefix("networks/")
+        view = partial(
+            HealthView,
+            kind="dhcp",
+            name=network,
+            topology=owner.topology,
+            entity=owner.entity,
+            ports=tuple(port.name for port in ports),
+        )
+        subject = f"the DHCP and DNS service of network {network} on host {snapshot.host}"
+        silent = [port for port in ports if port.name not in replying]
+        if not silent:
+            yield view(health=Health.OK)
+        elif not is_applied(owner.topology, loop.store.read(), snapshot.last_pass) or all(
+            _is_starting(port.name, addresses[port.name])
+            or port.name not in loop.current()[0].desired.services
+            for port in silent
+        ):
+            yield view(health=Health.INACTIVE, reason=f"{subject} is being started or changed")
+        else:
+            problem, remedy = _diagnose(Instance(DIRECTORY / silent[0].name), owner, snapshot)
+            yield view(
+                health=Health.DOWN,
+                reason=f"{subject} does not reply: {problem}",
+                remedy=remedy,
+                cause=dhcp_cause(snapshot.host, owner.topology, network),
+                blocks=tuple(Blockage(bridge=port.bridge, port=port.name) for port in silent),
+            )
+
+
+def _service_address(desired: DesiredState, owner: Owner, port: PortKey) -> str:
+    """Return an address of the service, preferably an IPv4 address, or '' if the service has no address."""
+    pair = desired.netlink.veths.get(f"{owner.text}/{port.bridge}")
+    addresses = sorted(pair.b.addresses if pair else (), key=lambda address: (":" in address, address))
+    return addresses[0].partition("/")[0] if addresses else ""
+
+
+def _is_starting(namespace: str, address: str) -> bool:
+    instance = Instance(DIRECTORY / namespace)
+    return ":" in address and not instance.problem and instance.age < IPV6_START_TIMEOUT
+
+
+def _diagnose(instance: Instance, owner: Owner, snapshot: HostSnapshot) -> tuple[str, str]:
+    """Return why a dnsmasq does not reply, and the remedy."""
+    host, pid = snapshot.host, instance.pid
+    if pid is not None:
+        problem = instance.problem or "dnsmasq runs, but ignores queries"
+        return problem, f"On host {host}, end the process, which is then started again: kill -KILL {pid}"
+    name = process_name(owner.text)
+    restarts = [restart for restart in RestartLog(DIRECTORY).read() if restart.process == name]
+    problem = (
+        snapshot.last_pass.outcomes[owner.topology].failures.get(owner)
+        or (restarts[-1].failure if restarts else "")
+        or instance.problem
+        or "dnsmasq has just been restarted"
+    )
+    return (
+        problem,
+        f"On host {host}, find out why dnsmasq ends: {LOG_COMMAND}. It is restarted automatically.",
+    )

@@ -1,0 +1,104 @@
+"""List the VM interfaces that a topology places on this host. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from vswitchctl.health.services.address_ranges import range_cause
+from vswitchctl.model.intent import Stored, nodes_at
+from vswitchctl.model.members import libvirt_names
+from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import Interface, Vm, link_name
+from vswitchctl.model.vlan_interfaces import nic_of, tag_of
+from vswitchctl.topology.address_pools import NO_ADDRESS_LEFT
+from vswitchctl.topology.members import effective
+from vswitchctl.topology.mtu import network_mtus
+
+
+@dataclass(frozen=True, slots=True)
+class ExpectedInterface:
+    """An interface of a VM, as the topology describes it.
+
+    `name` is 'node:MAC', or 'node:MAC.TAG' for a VLAN interface. `domain` is the name or the UUID of the VM
+    in libvirt. `link` owns the switch port. `libvirt_network` is the network's name in libvirt, if it has a
+    name there. `nic_addresses` are the addresses and prefixes that any interface of the same NIC may use.
+    """
+
+    owner: Owner
+    name: str
+    domain: str
+    mac: str
+    tag: int
+    interface: Interface
+    link: Owner
+    mtu: int
+    has_dhcp: bool = False
+    has_joined: bool = False
+    libvirt_network: str = ""
+    nic_addresses: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RefusedNic:
+    """A NIC that names a network in libvirt and could not join it. `cause` is set if another fault is why."""
+
+    owner: Owner
+    name: str
+    domain: str
+    reason: str
+    cause: str = ""
+
+
+def expected_interfaces(stored: Stored, host: str) -> list[ExpectedInterface | RefusedNic]:
+    """Return the interfaces and the refused NICs of the topology's VMs on this host."""
+    topology = stored.topology
+    vms = {name: node for name, node in topology.nodes.items() if type(node) is Vm}
+    if not vms:
+        return []
+    local_nodes = nodes_at(stored, host)
+    vms = {name: vm for name, vm in vms.items() if name in local_nodes}
+    return [*_interfaces(stored, vms), *_refused_nics(stored, vms)]
+
+
+def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterface]:
+    topology = stored.topology
+    links = {end: link for link in topology.links for end in link.ends}
+    mtus, names_in_libvirt = network_mtus(topology), libvirt_names(topology)
+    for node_name, vm in vms.items():
+        for name, interface in vm.interfaces.items():
+            end, mac = f"{node_name}:{name}", nic_of(name)
+            if end not in links:
+                continue
+            siblings = [other for key, other in vm.interfaces.items() if nic_of(key) == mac]
+            yield ExpectedInterface(
+                owner=Owner(topology.name, f"interfaces/{end}"),
+                name=end,
+                domain=vm.domain,
+                mac=mac,
+                tag=tag_of(name),
+                interface=interface,
+                link=Owner(topology.name, f"links/{link_name(links[end])}"),
+                mtu=interface.mtu or mtus[interface.network],
+                has_dhcp=topology.networks[interface.network].dhcp is not None,
+                has_joined=node_name not in stored.declared.nodes,
+                libvirt_network=names_in_libvirt.get(interface.network, ""),
+                nic_addresses=(
+                    *(address.partition("/")[0] for other in siblings for address in other.ip),
+                    *(pair.ip for other in siblings for pair in other.allowed if pair.ip),
+                ),
+            )
+
+
+def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
+    topology = stored.topology.name
+    members = {member.mac: member for member in effective(stored.members)} if stored.refused else {}
+    for entity, reason in stored.refused.items():
+        node_name, mac = entity.removeprefix("nodes/"), reason.split()[1]  # The reason begins with 'NIC MAC'.
+        if node_name in vms:
+            member = members.get(mac)
+            is_range_full = member is not None and member.problem.startswith(NO_ADDRESS_LEFT)
+            cause = range_cause(topology, member.network) if member and is_range_full else ""
+            yield RefusedNic(
+                Owner(topology, entity), f"{node_name}:{mac}", vms[node_name].domain, reason, cause
+            )

@@ -1,0 +1,81 @@
+"""Remember when each NIC began to run on this host, and which addresses DHCP used to give it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_address
+from math import inf
+
+from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+
+_Run = tuple[str, str, str, str, bool]
+
+
+def is_running(domain: Domain) -> bool:
+    """Check that a VM executes on this host, and can therefore reply."""
+    return domain.runs and domain.state in ("running", "blocked")
+
+
+class VmHistory(Watcher):
+    """Watches the reconcile loop. Other threads may read the history at any time."""
+
+    def __init__(self) -> None:
+        self._started: dict[_Run, float] = {}
+        self._domains: ObservedDomains | None = None
+        self._former_addresses: dict[str, tuple[str, ...]] = {}
+
+    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+        """See `Watcher.passed`."""
+        self.record(before, after)
+
+    def record(self, before: Pass, after: Pass) -> None:
+        """Record what has changed between two passes."""
+        if after.domains is None:
+            return
+        if after.domains is not self._domains:
+            self._record_starts(after.domains)
+        if after.domains.domains and before.desired.services is not after.desired.services:
+            self._record_reservations(before, after)
+
+    def age(self, domain: Domain, nic: DomainInterface) -> float:
+        """Return the seconds since the NIC began to run with its present device, network and link state."""
+        now = time.monotonic()
+        if self._domains is None:
+            return inf
+        return now - self._started.get(_run(domain, nic), now)
+
+    def former_addresses(self, mac: str) -> tuple[str, ...]:
+        """Return the addresses that were reserved for the MAC address before its last change."""
+        return self._former_addresses.get(mac, ())
+
+    def _record_starts(self, domains: ObservedDomains) -> None:
+        # The VMs in the first reply of libvirt were already running when this daemon started.
+        is_first_reply = self._domains is None or (self._domains.silent and not self._domains.domains)
+        now = -inf if is_first_reply else time.monotonic()
+        runs = [_run(vm, nic) for vm in domains.domains if is_running(vm) for nic in vm.interfaces]
+        self._started = {run: self._started.get(run, now) for run in runs}
+        self._domains = domains
+        macs = {run[1] for run in runs} if self._former_addresses else set()
+        self._former_addresses = {mac: old for mac, old in self._former_addresses.items() if mac in macs}
+
+    def _record_reservations(self, before: Pass, after: Pass) -> None:
+        for namespace, old in before.desired.services.items():
+            new = after.desired.services.get(namespace)
+            if new is not None and new.reservations != old.reservations:
+                for line in set(old.reservations.splitlines()) - set(new.reservations.splitlines()):
+                    mac, *fields = line.split(",")
+                    self._former_addresses[mac] = tuple(_addresses(fields))
+
+
+def _run(domain: Domain, nic: DomainInterface) -> _Run:
+    return domain.uuid, nic.mac, nic.device, nic.source, nic.link_up
+
+
+def _addresses(fields: list[str]) -> Iterator[str]:
+    """Yield the addresses among the fields of a reservation, which also include a tag and a name."""
+    for text in fields:
+        with suppress(ValueError):
+            yield str(ip_address(text.strip("[]")))

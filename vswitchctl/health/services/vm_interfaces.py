@@ -1,0 +1,275 @@
+"""Observe the interfaces of the VMs on this host. docs/design/virtual-machines.md explains the probes."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from vswitchctl.compiler.vifs import PLUGGABLE
+from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
+from vswitchctl.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.health.services.dhcp import dhcp_cause
+from vswitchctl.health.services.topology_cache import TopologyCache, is_applied
+from vswitchctl.health.services.vm_expectations import ExpectedInterface, RefusedNic, expected_interfaces
+from vswitchctl.health.services.vm_history import VmHistory, is_running
+from vswitchctl.health.services.vm_verdicts import WORKING, Verdict, judge_addresses, judge_mtu, judge_nic
+from vswitchctl.memo import Latest
+from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.model.health import FAULTS, Blockage, Health, HealthView, libvirt_cause, switch_cause
+from vswitchctl.model.members import is_ours
+from vswitchctl.model.state import DesiredState, Owner, PortKey
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.time_scale import scaled
+
+START_TIMEOUT: Final = scaled(5.0)
+"""An interface is not reported as faulty for this many seconds after its VM starts, resumes or arrives."""
+
+READ_TIMEOUT: Final = scaled(0.5)
+"""The observer waits this many seconds for libvirt to describe VMs again."""
+
+MAX_READS: Final = 50
+"""One observation reads at most this many VMs again. Later observations read the other VMs in turn."""
+
+_Expected = ExpectedInterface | RefusedNic
+
+
+class _Domains:
+    """An index of libvirt's domains by UUID, and by name if the name is unique."""
+
+    def __init__(self, observed: ObservedDomains) -> None:
+        self.silent = observed.silent
+        self.own_networks = {network.name for network in observed.networks if is_ours(network.uuid)}
+        self._domains: dict[str, Domain | None] = {}
+        for domain in observed.domains:
+            self._domains[domain.name] = None if domain.name in self._domains else domain
+        self._domains.update((domain.uuid, domain) for domain in observed.domains)
+
+    def get(self, name_or_uuid: str) -> Domain | None:
+        return self._domains.get(name_or_uuid)
+
+
+@dataclass(slots=True)
+class _Evidence:
+    """What one observation has measured. `senders` has an entry for each TAP device that was probed."""
+
+    snapshot: HostSnapshot
+    ports: Mapping[Owner, Sequence[PortKey]]
+    mtus: Mapping[str, int] = field(default_factory=dict)
+    senders: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    is_complete: bool = True
+
+
+class InterfaceObserver:
+    """Probes the running VMs, and combines their replies with what libvirt and the last pass report."""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._expected = TopologyCache(expected_interfaces)
+        self._index = Latest(_Domains)
+        self._ports = Latest(_ports_by_owner)
+        self._unread = deque[str]()
+        self._history = VmHistory()
+        last_pass = loop.current()[0]
+        self._history.record(last_pass, last_pass)
+        loop.watch(self._history)
+
+    def observe(self, snapshot: HostSnapshot) -> list[HealthView]:
+        """Return one view for each interface and each refused NIC."""
+        parts, driver = list(self._expected.items(snapshot)), self._loop.domains
+        if not parts or driver is None:
+            return []
+        domains = self._index(driver.read())
+        evidence = self._measure(parts, domains, snapshot)
+        verdicts = [self._judge(part, domains, evidence) for part in parts]
+        # A VM may have stopped during the probes, and libvirt sends no event for a changed link state.
+        doubtful = {
+            domain.uuid
+            for part, verdict in zip(parts, verdicts, strict=True)
+            if verdict.health in FAULTS or (isinstance(part, ExpectedInterface) and not part.interface.ip)
+            if (domain := domains.get(part.domain)) is not None and domain.active
+        }
+        if doubtful:
+            driver.refresh(self._next_reads(doubtful), READ_TIMEOUT)
+            domains = self._index(driver.read())
+            verdicts = [self._judge(part, domains, evidence) for part in parts]
+        return [
+            _view(part, verdict, domains, evidence) for part, verdict in zip(parts, verdicts, strict=True)
+        ]
+
+    def _next_reads(self, uuids: set[str]) -> set[str]:
+        """Return the VMs whose turn it is to be read again."""
+        self._unread = deque(dict.fromkeys(uuid for uuid in (*self._unread, *uuids) if uuid in uuids))
+        batch = list(self._unread)[:MAX_READS]
+        self._unread.rotate(-len(batch))
+        return set(batch)
+
+    def _measure(self, parts: Sequence[_Expected], domains: _Domains, snapshot: HostSnapshot) -> _Evidence:
+        evidence = _Evidence(snapshot, self._ports(snapshot.last_pass.desired))
+        plugged = [
+            (part, nic.device)
+            for part in parts
+            if isinstance(part, ExpectedInterface)
+            if (domain := domains.get(part.domain)) is not None and is_running(domain)
+            if (nic := _nic(domain, part.mac)) is not None and nic.type in PLUGGABLE and nic.device
+        ]
+        if plugged:
+            evidence.mtus = read_mtus({device for _, device in plugged})
+        addressed = [(part, device) for part, device in plugged if part.interface.ip]
+        if addressed:
+            # The import of os-ken's packet library is slow, so a host without VMs avoids it.
+            from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
+
+            former_addresses = self._history.former_addresses
+            targets = [
+                ProbeTarget(device, part.mac, part.tag, part.interface.ip, former_addresses(part.mac))
+                for part, device in addressed
+            ]
+            result = probe_interfaces(targets, PROBE_TIMEOUT)
+            evidence.senders, evidence.is_complete = result.senders, result.is_complete
+        return evidence
+
+    def _judge(self, part: _Expected, domains: _Domains, evidence: _Evidence) -> Verdict:
+        domain = domains.get(part.domain)
+        if (domain is None and domains.silent) or (domain is not None and domain.unread):
+            return Verdict(Health.UNCHECKED, "cannot be checked, because libvirt does not describe it")
+        if domain is None:
+            return Verdict(Health.INACTIVE, "is not defined in libvirt")
+        if not is_running(domain):
+            state = "migrating" if domain.migration else "starting" if domain.starting else domain.state
+            return Verdict(Health.INACTIVE, f"is not running ({state})")
+        if isinstance(part, RefusedNic):
+            problem, _, remedy = part.reason.partition("; ")
+            remedy = f"{remedy[:1].upper()}{remedy[1:]}." if remedy else "Correct the NIC in the VM's XML."
+            causes = (part.cause,) if part.cause else ()
+            return Verdict(Health.DOWN, f"has no network: {problem}", remedy, explained_by=causes)
+        nic = _nic(domain, part.mac)
+        if nic is None:
+            verdict = _missing_nic(part, domain)
+        elif nic.type not in PLUGGABLE:
+            return Verdict(Health.UNCHECKED, f"has a NIC of type '{nic.type}', which bypasses the switch")
+        else:
+            verdict = self._judge_running(part, domain, nic, domains, evidence)
+        if verdict.health not in FAULTS:
+            return verdict
+        if not is_applied(part.owner.topology, evidence.snapshot.intent, evidence.snapshot.last_pass):
+            return Verdict(Health.INACTIVE, "waits until its topology is applied")
+        if nic is not None and nic.link_up and self._history.age(domain, nic) < START_TIMEOUT:
+            return Verdict(Health.INACTIVE, "has just started")
+        return verdict
+
+    def _judge_running(
+        self,
+        part: ExpectedInterface,
+        domain: Domain,
+        nic: DomainInterface,
+        domains: _Domains,
+        evidence: _Evidence,
+    ) -> Verdict:
+        """Return the first of the worst verdicts."""
+        if domain.uri in domains.silent and nic.device not in evidence.mtus:
+            return Verdict(Health.UNCHECKED, "has lost its TAP device, and libvirt does not say why")
+        verdicts = [
+            judge_nic(part, domain.name, nic, domains.own_networks),
+            _judge_port(part, evidence),
+            self._judge_replies(part, nic, evidence),
+            judge_mtu(part, nic.device, evidence.mtus.get(nic.device)),
+        ]
+        return min(verdicts, key=lambda verdict: _ORDER[verdict.health])
+
+    def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
+        if not part.interface.ip:
+            return WORKING
+        if nic.device not in evidence.senders:
+            return Verdict(Health.INACTIVE, "has just started")
+        verdict = judge_addresses(
+            part, evidence.senders[nic.device], self._history.former_addresses(part.mac)
+        )
+        if verdict.health in FAULTS and not evidence.is_complete:
+            return Verdict(Health.UNCHECKED, "cannot be checked, because the host receives a flood of ARP")
+        return verdict
+
+
+_ORDER: Final = {
+    health: position
+    for position, health in enumerate(
+        (Health.DOWN, Health.DEGRADED, Health.UNCHECKED, Health.INACTIVE, Health.OK)
+    )
+}
+
+
+def _nic(domain: Domain, mac: str) -> DomainInterface | None:
+    return next((nic for nic in domain.interfaces if nic.mac == mac), None)
+
+
+def _missing_nic(part: ExpectedInterface, domain: Domain) -> Verdict:
+    if part.has_joined:  # The host is about to delete the interface from the topology.
+        return Verdict(Health.INACTIVE, f"no longer has the NIC {part.mac}")
+    macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
+    return Verdict(
+        Health.DOWN,
+        f"has no NIC with the MAC address {part.mac} (its NICs: {macs})",
+        f"Correct the MAC address in the topology file, or attach the NIC: vswitchctl vm attach {domain.name} "
+        f"{part.mac}",
+    )
+
+
+def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
+    """Report a NIC that the last reconcile pass refused or failed to connect."""
+    snapshot = evidence.snapshot
+    last_pass = snapshot.last_pass
+    outcome = last_pass.outcomes.get(part.owner.topology)
+    ports = evidence.ports.get(part.link, ())
+    if outcome is None or (ports and last_pass.ovs is not None and ports[0] in last_pass.ovs.ofports):
+        return WORKING
+    remark = outcome.remarks.get(part.link)
+    reason = (
+        outcome.failures.get(part.link)
+        or outcome.pending.get(part.owner)
+        or (remark.reason if remark is not None and remark.status == "pending" else "")
+    )
+    if not reason:
+        return WORKING
+    return Verdict(
+        Health.DOWN,
+        f"is not connected to network {part.interface.network}: {reason}",
+        f"Show the details: vswitchctl show topology {part.owner.topology}",
+        explained_by=(switch_cause(snapshot.host), libvirt_cause(snapshot.host)),
+    )
+
+
+def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
+    ports = defaultdict[Owner, list[PortKey]](list)
+    for key, port in desired.ovs.ports.items():
+        if port.vif is not None or port.type == "patch":  # A VLAN interface has a patch port.
+            ports[port.owner].append(key)
+    return ports
+
+
+def _view(part: _Expected, verdict: Verdict, domains: _Domains, evidence: _Evidence) -> HealthView:
+    host, domain = evidence.snapshot.host, domains.get(part.domain)
+    vm = domain.name if domain is not None else part.name.partition(":")[0]
+    ports: Sequence[PortKey] = ()
+    explained_by = verdict.explained_by
+    if isinstance(part, ExpectedInterface):
+        ports = evidence.ports.get(part.link, ())
+        if verdict.lacks_lease:
+            explained_by += (dhcp_cause(host, part.owner.topology, part.interface.network),)
+    loses_packets = verdict.health is Health.DOWN or verdict.max_packet
+    return HealthView(
+        kind="vm-interface",
+        name=part.name,
+        topology=part.owner.topology,
+        entity=part.owner.entity,
+        health=verdict.health,
+        reason=f"VM {vm} on host {host} {verdict.problem}" if verdict.problem else "",
+        remedy=verdict.remedy,
+        ports=tuple(port.name for port in ports),
+        explained_by=explained_by,
+        blocks=tuple(
+            Blockage(bridge=port.bridge, port=port.name, larger_than=verdict.max_packet)
+            for port in ports
+            if loses_packets
+        ),
+    )

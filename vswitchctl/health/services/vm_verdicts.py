@@ -1,0 +1,122 @@
+"""Judge a VM interface by the state of its NIC, and by the addresses that the VM uses. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
+
+from vswitchctl.health.services.vm_expectations import ExpectedInterface
+from vswitchctl.model.domains import DomainInterface
+from vswitchctl.model.health import Health
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The health of an interface. `problem` continues a sentence that begins with 'VM web1 on host hv1'.
+
+    `lacks_lease` is set if a stopped DHCP service would explain the fault. `max_packet` is set if only larger
+    packets are lost. `explained_by` has the same meaning as in a HealthView.
+    """
+
+    health: Health
+    problem: str = ""
+    remedy: str = ""
+    lacks_lease: bool = False
+    max_packet: int = 0
+    explained_by: tuple[str, ...] = ()
+
+
+WORKING = Verdict(Health.OK)
+
+
+def judge_nic(
+    expected: ExpectedInterface, vm: str, nic: DomainInterface, own_networks: Collection[str]
+) -> Verdict:
+    """Judge what libvirt reports. `own_networks` has the names of vswitchctl's networks in libvirt."""
+    if not nic.link_up:
+        return Verdict(
+            Health.DOWN,
+            f"has the link of its NIC {nic.mac} set down",
+            f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
+        )
+    # A declared NIC may name any other source, because the topology overrides the VM's XML.
+    names_our_network = nic.type == "network" and nic.source in own_networks
+    is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
+    if is_moved and not expected.tag:
+        return Verdict(
+            Health.DEGRADED,
+            f"has its NIC {nic.mac} in network {expected.interface.network}, but libvirt has moved the NIC "
+            "to another network",
+            "Detach the NIC and attach it again."
+            if expected.has_joined
+            else "Name the same network in the topology file and in the VM's XML.",
+        )
+    return WORKING
+
+
+def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) -> Verdict:
+    """Judge the MTU of the TAP device. libvirt sets it once, when it creates the device."""
+    if device_mtu is None or device_mtu >= expected.mtu:
+        return WORKING
+    return Verdict(
+        Health.DEGRADED,
+        f"loses packets of more than {device_mtu} bytes, because its TAP device {device} has a smaller MTU "
+        f"than network {expected.interface.network} ({expected.mtu})",
+        f"Add <mtu size='{expected.mtu}'/> to the <interface> in the VM's XML. Then shut the VM down and "
+        "start it again.",
+        max_packet=device_mtu,
+    )
+
+
+def judge_addresses(
+    expected: ExpectedInterface, senders: Mapping[str, str], former_addresses: Collection[str] = ()
+) -> Verdict:
+    """Judge the replies to the probes. `senders` maps the IP addresses that the VM used to its MAC address.
+
+    One working address in each IP version is enough, because DHCP gives a client only one IPv4 address.
+    """
+    interface = expected.interface
+    addresses = [address.partition("/")[0] for address in interface.ip]
+    confirmed = [address for address in addresses if address in senders]
+    allowed_macs = {expected.mac, *(pair.mac for pair in interface.allowed)}
+    if confirmed and interface.port_security and allowed_macs.isdisjoint(map(senders.get, confirmed)):
+        return Verdict(
+            Health.DOWN,
+            f"uses the MAC address {senders[confirmed[0]]} instead of {expected.mac}, so port security drops "
+            "its frames",
+            f"Set the MAC address in the VM to {expected.mac}, or add the other address to 'allowed'.",
+        )
+    working_versions = set(map(_version, confirmed))
+    missing = [address for address in addresses if _version(address) not in working_versions]
+    if not missing:
+        return WORKING
+    health = Health.DEGRADED if confirmed else Health.DOWN
+    renew = "Restart the DHCP client in the VM, or configure" if expected.has_dhcp else "Configure"
+    for address in missing:
+        wrong = _wrong_address(expected, senders, _version(address))
+        if wrong:
+            usage = "still uses its former address" if wrong in former_addresses else "uses the wrong address"
+            problem = f"{usage} {wrong} instead of {address}"
+            return Verdict(health, problem, f"{renew} the address {address} in the VM.")
+    lack = "has not taken its DHCP lease" if expected.has_dhcp else "has not configured that address"
+    return Verdict(
+        health,
+        f"does not reply at its address {missing[0]}: the VM is still booting, {lack}, or uses another address",
+        f"If the VM has finished booting, open its console. {renew} the address {missing[0]} in the VM.",
+        lacks_lease=expected.has_dhcp,
+    )
+
+
+def _version(address: str) -> int:
+    return 6 if ":" in address else 4
+
+
+def _wrong_address(expected: ExpectedInterface, senders: Collection[str], version: int) -> str:
+    """Return an address that the VM uses although the topology does not allow it, or '' if there is none."""
+    allowed = [ip_network(prefix, strict=False) for prefix in expected.nic_addresses]
+    for address in map(ip_address, sorted(senders)):
+        is_automatic = address.is_unspecified or address.is_link_local
+        if address.version == version and not is_automatic and not any(address in net for net in allowed):
+            return str(address)
+    return ""
