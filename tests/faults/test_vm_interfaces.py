@@ -7,7 +7,7 @@ import pytest
 from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
 from tests.support.lab.vm_lab import HOST, IPV4, IPV6, MAC, TOPOLOGY, VM, VmLab, running_vm_lab
 
-TO_VM = BrokenPath(trace=("client", VM), verify=("client", VM))
+TO_VM = BrokenPath(trace=("client", VM), verify=("shop", "--from", "client", "--to", VM))
 
 OTHER_MAC = "52:54:00:bb:00:07"
 MOVED_IPV4 = IPV4.replace("10.1.0.", "10.7.0.")

@@ -76,7 +76,7 @@ def _read_health(client: Client) -> NicHealth:
     from vswitchctl.model.health import HealthView
 
     try:
-        parts = client.list("/health", HealthView, {"kind": "vm-interface"})
+        parts = client.list("/health", HealthView, kind="vm-interface")
     except NotFound:  # A daemon of an older release does not report health.
         return {}
     return {(part.host, part.topology, part.entity): part for part in parts}

@@ -27,7 +27,10 @@ networks:
     dhcp: {resolvers: []}
 nodes:
   br0: {kind: bridge, host: hv1}
-  client: {kind: namespace, tenant: shop, interfaces: {eth0: {network: web, ip: [10.1.0.9/24, "fd00:1::9/64"]}}}
+  client:
+    kind: namespace
+    tenant: shop
+    interfaces: {eth0: {network: web, ip: [10.1.0.9/24, "fd00:1::9/64"]}}
 links: [{ends: ["client:eth0", br0]}]
 """
 
@@ -76,7 +79,7 @@ class VmLab(Lab):
         return self.in_vm("ip link set eth0 up; udhcpc -i eth0 -n -q -t 2 -T 1 -s /lease")
 
     def configure_vm(self):
-        """Give the VM its IPv4 address by DHCP. The VM has no DHCPv6 client, so its IPv6 address is static."""
+        """Give the VM its IPv4 address by DHCP. Its IPv6 address is static, as it has no DHCPv6 client."""
         assert self.in_vm(
             "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_dad; ip address flush eth0 scope global"
         )

@@ -26,7 +26,7 @@ _ATTEMPTS: Final = 8
 
 
 def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
-    """Return the namespaces whose dnsmasq replies. `addresses` maps each namespace to its service's address."""
+    """Return the namespaces whose dnsmasq replies. `addresses` maps namespaces to service addresses."""
     with ExitStack() as stack:
         with ThreadPoolExecutor(1) as thread:  # The thread stays in a namespace, so it must not be reused.
             waiting = thread.submit(_open_sockets, addresses, stack).result()

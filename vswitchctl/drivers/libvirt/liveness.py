@@ -1,4 +1,4 @@
-"""Check that libvirtd replies now. The keepalive of a connection needs 20 seconds to notice a frozen daemon."""
+"""Check that libvirtd replies now. A connection's keepalive needs 20 seconds to notice a frozen daemon."""
 
 from __future__ import annotations
 

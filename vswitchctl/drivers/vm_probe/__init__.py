@@ -1,1 +1,1 @@
-"""Ask VMs for their addresses through their TAP devices. docs/design/virtual-machines.md explains the probes."""
+"""Ask VMs for their addresses through their TAP devices. See docs/design/virtual-machines.md."""

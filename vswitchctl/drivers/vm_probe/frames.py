@@ -22,7 +22,7 @@ _PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
 _PROBE_LINK_LOCAL: Final = str(IPv6Address(0xFE80 << 112 | _PROBE_IDENTIFIER))
 _BROADCAST, _ALL_NODES_MAC, _ALL_NODES = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "ff02::1"
 _SOLICITED_NODE: Final = int(IPv6Address("ff02::1:ff00:0"))
-_NO_ADDRESS: Final = "0.0.0.0"
+_NO_ADDRESS: Final = str(IPv4Address(0))
 
 MAX_SEARCH_PREFIX: Final = 24
 """A search asks for the addresses of the /24 that contains the expected address."""
@@ -47,7 +47,7 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
 
 @lru_cache(maxsize=1024)
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
-    """Return the frames for a NIC that has ignored `unicast_probe`, perhaps because it has another MAC address.
+    """Return the frames for a NIC that ignored `unicast_probe`, perhaps because its MAC address differs.
 
     Some systems also ignore ARP packets that contain their own MAC address. They receive an ordinary request
     from the subnet's own address, which no host has.

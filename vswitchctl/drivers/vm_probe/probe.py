@@ -22,7 +22,7 @@ MAX_SENDERS: Final = 1024
 
 @dataclass(frozen=True, slots=True)
 class ProbeTarget:
-    """An interface behind a TAP device. The addresses have the form '10.1.0.5/24', and `tag` is 0 if untagged."""
+    """An interface behind a TAP device. Addresses look like '10.1.0.5/24'. `tag` is 0 if untagged."""
 
     device: str
     mac: str

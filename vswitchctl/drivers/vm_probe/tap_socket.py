@@ -78,7 +78,7 @@ class TapSocket:
                 self._socket.sendto(frame, (device, 0))
 
     def receive(self, deadline: float) -> Iterator[tuple[str, bytes]]:
-        """Yield each received frame with the name of its device, until the monotonic clock reaches `deadline`."""
+        """Yield each received frame with the name of its device, until the monotonic time `deadline`."""
         while (seconds := deadline - time.monotonic()) > 0:
             self._socket.settimeout(seconds)
             try:

@@ -14,7 +14,16 @@ from vswitchctl.health.services.dhcp import dhcp_cause
 from vswitchctl.health.services.topology_cache import TopologyCache, is_applied
 from vswitchctl.health.services.vm_expectations import ExpectedInterface, RefusedNic, expected_interfaces
 from vswitchctl.health.services.vm_history import VmHistory, is_running
-from vswitchctl.health.services.vm_verdicts import WORKING, Verdict, judge_addresses, judge_mtu, judge_nic
+from vswitchctl.health.services.vm_verdicts import (
+    WORKING,
+    Verdict,
+    judge_absent_vm,
+    judge_addresses,
+    judge_missing_nic,
+    judge_mtu,
+    judge_nic,
+    judge_refused_nic,
+)
 from vswitchctl.memo import Latest
 from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.health import FAULTS, Blockage, Health, HealthView, libvirt_cause, switch_cause
@@ -132,23 +141,13 @@ class InterfaceObserver:
 
     def _judge(self, part: _Expected, domains: _Domains, evidence: _Evidence) -> Verdict:
         domain = domains.get(part.domain)
-        if (domain is None and domains.silent) or (domain is not None and domain.unread):
-            return Verdict(Health.UNCHECKED, "cannot be checked, because libvirt does not describe it")
-        if domain is None:
-            return Verdict(Health.INACTIVE, "is not defined in libvirt")
-        if not is_running(domain):
-            state = "migrating" if domain.migration else "starting" if domain.starting else domain.state
-            return Verdict(Health.INACTIVE, f"is not running ({state})")
+        if domain is None or domain.unread or not is_running(domain):
+            return judge_absent_vm(domain, libvirt_replies=not domains.silent)
         if isinstance(part, RefusedNic):
-            problem, _, remedy = part.reason.partition("; ")
-            remedy = f"{remedy[:1].upper()}{remedy[1:]}." if remedy else "Correct the NIC in the VM's XML."
-            causes = (part.cause,) if part.cause else ()
-            return Verdict(Health.DOWN, f"has no network: {problem}", remedy, explained_by=causes)
+            return judge_refused_nic(part)
         nic = _nic(domain, part.mac)
         if nic is None:
-            verdict = _missing_nic(part, domain)
-        elif nic.type not in PLUGGABLE:
-            return Verdict(Health.UNCHECKED, f"has a NIC of type '{nic.type}', which bypasses the switch")
+            verdict = judge_missing_nic(part, domain)
         else:
             verdict = self._judge_running(part, domain, nic, domains, evidence)
         if verdict.health not in FAULTS:
@@ -168,6 +167,8 @@ class InterfaceObserver:
         evidence: _Evidence,
     ) -> Verdict:
         """Return the first of the worst verdicts."""
+        if nic.type not in PLUGGABLE:
+            return Verdict(Health.UNCHECKED, f"has a NIC of type '{nic.type}', which bypasses the switch")
         if domain.uri in domains.silent and nic.device not in evidence.mtus:
             return Verdict(Health.UNCHECKED, "has lost its TAP device, and libvirt does not say why")
         verdicts = [
@@ -201,18 +202,6 @@ _ORDER: Final = {
 
 def _nic(domain: Domain, mac: str) -> DomainInterface | None:
     return next((nic for nic in domain.interfaces if nic.mac == mac), None)
-
-
-def _missing_nic(part: ExpectedInterface, domain: Domain) -> Verdict:
-    if part.has_joined:  # The host is about to delete the interface from the topology.
-        return Verdict(Health.INACTIVE, f"no longer has the NIC {part.mac}")
-    macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
-    return Verdict(
-        Health.DOWN,
-        f"has no NIC with the MAC address {part.mac} (its NICs: {macs})",
-        f"Correct the MAC address in the topology file, or attach the NIC: vswitchctl vm attach {domain.name} "
-        f"{part.mac}",
-    )
 
 
 def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:

@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
-from vswitchctl.health.services.vm_expectations import ExpectedInterface
-from vswitchctl.model.domains import DomainInterface
+from vswitchctl.health.services.vm_expectations import ExpectedInterface, RefusedNic
+from vswitchctl.model.domains import Domain, DomainInterface
 from vswitchctl.model.health import Health
 
 
@@ -28,6 +28,37 @@ class Verdict:
 
 
 WORKING = Verdict(Health.OK)
+
+
+def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
+    """Judge the interface of a VM that is not known to run on this host. That is never a fault."""
+    if domain is None and libvirt_replies:
+        return Verdict(Health.INACTIVE, "is not defined in libvirt")
+    if domain is None or domain.unread:
+        return Verdict(Health.UNCHECKED, "cannot be checked, because libvirt does not describe it")
+    state = "migrating" if domain.migration else "starting" if domain.starting else domain.state
+    return Verdict(Health.INACTIVE, f"is not running ({state})")
+
+
+def judge_refused_nic(nic: RefusedNic) -> Verdict:
+    """Judge a running VM's NIC that could not join its network."""
+    problem, _, remedy = nic.reason.partition("; ")
+    remedy = f"{remedy[:1].upper()}{remedy[1:]}." if remedy else "Correct the NIC in the VM's XML."
+    causes = (nic.cause,) if nic.cause else ()
+    return Verdict(Health.DOWN, f"has no network: {problem}", remedy, explained_by=causes)
+
+
+def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
+    """Judge an interface whose MAC address none of the running VM's NICs has."""
+    if expected.has_joined:  # The host is about to delete the interface from the topology.
+        return Verdict(Health.INACTIVE, f"no longer has the NIC {expected.mac}")
+    macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
+    return Verdict(
+        Health.DOWN,
+        f"has no NIC with the MAC address {expected.mac} (its NICs: {macs})",
+        "Correct the MAC address in the topology file, or attach the NIC: "
+        f"vswitchctl vm attach {domain.name} {expected.mac}",
+    )
 
 
 def judge_nic(
@@ -91,7 +122,9 @@ def judge_addresses(
     missing = [address for address in addresses if _version(address) not in working_versions]
     if not missing:
         return WORKING
-    health = Health.DEGRADED if confirmed else Health.DOWN
+    missing.sort(key=_version)
+    # Many VMs have no DHCPv6 client. Such a VM is still reachable by IPv4, so its port is not blocked.
+    health = Health.DEGRADED if confirmed and _version(missing[0]) == 6 else Health.DOWN
     renew = "Restart the DHCP client in the VM, or configure" if expected.has_dhcp else "Configure"
     for address in missing:
         wrong = _wrong_address(expected, senders, _version(address))
@@ -102,7 +135,8 @@ def judge_addresses(
     lack = "has not taken its DHCP lease" if expected.has_dhcp else "has not configured that address"
     return Verdict(
         health,
-        f"does not reply at its address {missing[0]}: the VM is still booting, {lack}, or uses another address",
+        f"does not reply at its address {missing[0]}: the VM is still booting, {lack}, "
+        "or uses another address",
         f"If the VM has finished booting, open its console. {renew} the address {missing[0]} in the VM.",
         lacks_lease=expected.has_dhcp,
     )
