@@ -87,6 +87,19 @@ def unexplained(domains: ObservedDomains, netlink: ObservedNetlink) -> tuple[fro
     return frozenset(netlink.taps.keys() - devices.keys()), frozenset(missing)
 
 
+def moved_taps(netlink: ObservedNetlink) -> frozenset[tuple[str, str]]:
+    """Return each marked TAP that is in another foreign Linux bridge than its mark names, with that bridge.
+
+    `virsh update-device --live` moves a TAP to the bridge of another network, and libvirt sends no event
+    (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c).
+    """
+    return frozenset(
+        (device, tap.master)
+        for device, tap in netlink.owned.taps.items()
+        if tap.master in netlink.foreign_bridges and tap.master != tap.former.partition(" ")[0]
+    )
+
+
 class _Known:
     def __init__(self, domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
         self._silent = domains.silent

@@ -13,7 +13,7 @@ from vswitchctl.compiler.compile import Compiler
 from vswitchctl.compiler.libvirt_networks import network_states, own_networks
 from vswitchctl.compiler.underlay import underlay_bridge
 from vswitchctl.compiler.used_uplinks import coming
-from vswitchctl.compiler.vifs import unexplained, vm_facts
+from vswitchctl.compiler.vifs import moved_taps, unexplained, vm_facts
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
@@ -100,6 +100,9 @@ AGAIN: Final = scaled(5.0)
 """Seconds until a device in use is looked at again: most changes of its use have no event."""
 
 
+MOVED_TAP_TIMEOUT: Final = scaled(1.0)
+"""A pass waits this many seconds for libvirt to describe a VM whose TAP was moved to another bridge."""
+
 EXPECTED: Final = 60.0
 """Seconds that a planned topology stays compiled: a user reads the plan before the apply."""
 
@@ -176,6 +179,7 @@ class HostState:
         self.refused_networks: Mapping[tuple[str, str], str] = {}
         """See `network_states`."""
         self._odd = (frozenset[str](), frozenset[str]())
+        self._moved_taps = frozenset[tuple[str, str]]()
         self._expected = "", 0.0
 
     def remember(self, desired: DesiredState) -> None:
@@ -203,12 +207,22 @@ class HostState:
         return self._facts(ovs.ofports, datapath, vms, *own, self._unread, self._unread, moved)
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:
+        self._read_moved_vms(libvirt, netlink)
         domains = libvirt.read()
         odd = unexplained(domains, netlink)
         if odd != self._odd:
             self._odd = odd
             libvirt.look_again(odd[1])
         return self._vms(domains, netlink, ovs)
+
+    def _read_moved_vms(self, libvirt: LibvirtDriver, netlink: ObservedNetlink) -> None:
+        """Read a VM again before its TAP is moved back, because the VM may now name another network."""
+        before, self._moved_taps = self._moved_taps, moved_taps(netlink)
+        devices = {device for device, _ in self._moved_taps - before}
+        if devices:
+            vms = libvirt.read().domains
+            uuids = {vm.uuid for vm in vms for nic in vm.interfaces if nic.device in devices}
+            libvirt.refresh(uuids, MOVED_TAP_TIMEOUT)
 
     def system_datapath(self, ovs: ObservedOvs) -> bool:
         """Whether bridges declared 'auto' are on the kernel datapath."""

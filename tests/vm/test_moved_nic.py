@@ -1,0 +1,43 @@
+"""`virsh update-device --live` moves a NIC to another network, and libvirt sends no event for that."""
+
+from tests.support.daemon.stack import until
+from tests.support.vms.domain import Nic
+
+MAC = "52:54:00:aa:00:01"
+ADDRESS = "10.1.0.100"
+
+TOPOLOGY = """
+name: site
+tenants: {red: {}, blue: {}}
+networks:
+  red: {tenant: red, subnets: [10.1.0.0/24], range: 10.1.0.100-10.1.0.101, libvirt: true}
+  blue: {tenant: blue, subnets: [10.1.0.0/24], range: 10.1.0.100-10.1.0.101, libvirt: true}
+nodes:
+  br0: {kind: bridge}
+  red1: {kind: namespace, tenant: red, interfaces: {eth0: {network: red, ip: 10.1.0.9/24}}}
+  blue1: {kind: namespace, tenant: blue, interfaces: {eth0: {network: blue, ip: 10.1.0.8/24}}}
+links: [{ends: ["red1:eth0", br0]}, {ends: ["blue1:eth0", br0]}]
+"""
+
+
+def nic_in(network):
+    return Nic(MAC, f"{ADDRESS}/24", kind="network", source=network)
+
+
+def test_moved_nic_leaves_the_network_of_its_former_tenant(host, stack):
+    def reaches_vm(namespace):
+        return host.succeeds("ip", "netns", "exec", namespace, "ping", "-c1", "-W1", ADDRESS)
+
+    stack.apply_text(TOPOLOGY)
+    host.define("vm1", nic_in("red"))
+    host.boot("vm1")
+    until(lambda: reaches_vm("red1"), "the VM is in network red")
+    assert not reaches_vm("blue1")
+
+    file = host.directory / "nic.xml"
+    file.write_text(nic_in("blue").xml())
+    host.virsh("update-device", "vm1", str(file), "--live")
+    # A command such as `vm list` would read the VM again, and so hide the defect.
+    until(lambda: reaches_vm("blue1"), "the VM is in network blue")
+    assert not reaches_vm("red1")
+    assert stack.json("status")["problems"] == []
