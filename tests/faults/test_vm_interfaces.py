@@ -71,7 +71,7 @@ FAULTS = (
         repair=partial(set_tap_mtu, mtu=1500),
         works=lambda lab: lab.client_reaches(size=1472),
         words=(f"VM {VM}", "more than 1400 bytes"),
-        working_paths=(TO_VM,),
+        paths=(BrokenPath(trace=(*TO_VM.trace, "--size", "1500"), verify=TO_VM.verify),),
     ),
     vm_fault(
         "former address after a change of the subnet",

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import Final
 
+from vswitchctl.drivers.dnsmasq.instance import process_name
 from vswitchctl.health.problems import count_parts, group_faults
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.health import Health, HealthView
@@ -33,6 +34,13 @@ def site_status(
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.kind == "switch"}
     faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
+    # Doctor has a check for each dnsmasq that does not start, which repeats the health of its DHCP service.
+    stopped_services = {
+        (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
+        for fault in faults
+        if fault.kind == "dhcp"
+    }
+    findings = [finding for finding in findings if (finding.host, finding.check) not in stopped_services]
     problems = [
         *group_faults(faults),
         *_sync_problems([part for part in parts if part.host not in stopped_switches], faulty_entities),
