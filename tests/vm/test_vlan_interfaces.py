@@ -52,6 +52,12 @@ def test_each_vlan_of_a_nic_is_an_endpoint(host: Hypervisor, stack: HypervisorSt
     until(lambda: all(reaches(host, tag) for tag in (FIRST, SECOND, LAST)), "three of the VLANs answer")
     assert stack.in_sync("t")
 
+    def working_interfaces() -> set[str]:
+        return {view["name"] for view in stack.get("/health?kind=vm-interface") if view["health"] == "ok"}
+
+    configured = {f"fw:{MAC}.{tag}" for tag in (FIRST, SECOND, LAST)}
+    until(lambda: working_interfaces() == configured, "only the configured VLANs are reported as working")
+
     # The first one's ACL allows pings alone, and the others have none.
     assert not fetches(host, FIRST, patience=3)
     assert fetches(host, SECOND)
