@@ -7,6 +7,7 @@ from contextlib import closing
 from typing import Final, TypeVar
 
 from vswitchctl.drivers.netlink.channel import Channel, within
+from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import VswitchctlError
 
 DEVICE: Final = "eth0"
@@ -17,6 +18,8 @@ Result = TypeVar("Result")
 
 def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Result:
     """Call the action with a netlink channel, in a thread that has entered the namespace. Raises OSError."""
+    if not (NETNS_DIR / namespace).exists():
+        raise OSError(f"the namespace '{namespace}' is not on this host")
     results: list[Result] = []
 
     def call() -> None:

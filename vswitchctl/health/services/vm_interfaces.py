@@ -35,6 +35,9 @@ from vswitchctl.time_scale import scaled
 START_TIMEOUT: Final = scaled(5.0)
 """An interface is not reported as faulty for this many seconds after its VM starts, resumes or arrives."""
 
+REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
+"""A VM gets more time than a switch or a router, because it may have to wait for a CPU of a busy host."""
+
 READ_TIMEOUT: Final = scaled(0.5)
 """The observer waits this many seconds for libvirt to describe VMs again."""
 
@@ -135,7 +138,7 @@ class InterfaceObserver:
                 ProbeTarget(device, part.mac, part.tag, part.interface.ip, former_addresses(part.mac))
                 for part, device in addressed
             ]
-            result = probe_interfaces(targets, PROBE_TIMEOUT)
+            result = probe_interfaces(targets, REPLY_TIMEOUT)
             evidence.senders, evidence.is_complete = result.senders, result.is_complete
         return evidence
 
@@ -166,7 +169,7 @@ class InterfaceObserver:
         domains: _Domains,
         evidence: _Evidence,
     ) -> Verdict:
-        """Return the first of the worst verdicts."""
+        """Return the worst verdict on an interface of a running VM."""
         if nic.type not in PLUGGABLE:
             return Verdict(Health.UNCHECKED, f"has a NIC of type '{nic.type}', which bypasses the switch")
         if domain.uri in domains.silent and nic.device not in evidence.mtus:
