@@ -38,7 +38,8 @@ def test_it_meets_nothing_there_while_libvirtd_starts_without_the_daemon(
     until(lambda: stack.entity("t", nic)[1].startswith(said), "why it stays there")
     assert stack.entity("t", nic)[0] == "pending"
     until(lambda: stack.get("/health?kind=vm-interface&faults=true"), "the refused NIC is a fault")
-    (problem,) = stack.json("status", code=1)["problems"]
+    problem, *other_problems = stack.json("status", code=1)["problems"]
+    assert other_problems == []
     assert f"is not connected to network web: {said}" in problem["reason"]
     assert host.master(tap) == "lan0" and port(host, tap)["isolated"]
     text = TOPOLOGY.replace("ip: 10.1.0.1/24}", "ip: 10.1.0.1/24, acls: all}")

@@ -34,6 +34,7 @@ def site_status(
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.kind == "switch"}
     faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
+    faulty_entities |= _links_of_faulty_vms(parts, faults)
     # Doctor has a check for each dnsmasq that does not start, which repeats the health of its DHCP service.
     stopped_services = {
         (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
@@ -57,6 +58,21 @@ def site_status(
         unchecked=tuple(view for view in health if view.health is Health.UNCHECKED),
         warnings=sum(finding.level == "warning" and not finding.cause for finding in findings),
     )
+
+
+def _links_of_faulty_vms(
+    parts: Iterable[PartView], faults: Iterable[HealthView]
+) -> set[tuple[str, str, str]]:
+    """Return the links that are not in sync and end at a faulty VM interface, which explains their status."""
+    ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
+    return {
+        (part.host, part.topology, status.entity)
+        for part in parts
+        for status in part.entities
+        if status.entity.startswith("links/")
+        for end in status.entity.removeprefix("links/").split("--")
+        if (part.host, part.topology, end) in ends
+    }
 
 
 def _sync_problems(
