@@ -47,7 +47,7 @@ def test_an_example_does_what_it_says_and_leaves_nothing(stack: Stack, file: Pat
     assert view["differences"] == [] and view["probe"]["answered"] > 0
     assert {one["status"] for one in view["isolation"]} <= {"holds", "declared"}
     plan = stack.json("plan", str(file))
-    assert plan["changes"] == [] and plan["flows"] == []
+    assert plan["changes"] == [] and plan["flows"] == [] and plan["declared"]["changes"] == []
     stack.cli("destroy", topology.name, "--yes")
     until(lambda: machine() == before, f"as before: {before}, now {machine()}")
     assert stack.vsctl("list-br") == ""

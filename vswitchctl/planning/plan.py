@@ -49,6 +49,7 @@ from vswitchctl.topology.current_hosts import relocated
 from vswitchctl.topology.free_addresses import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.members import addresses, with_members
+from vswitchctl.topology.sharing import sharing
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
 from vswitchctl.verification.assumptions import external_bridges
 from vswitchctl.verification.impact import with_impact
@@ -167,7 +168,9 @@ class Planner:
         refuse_older_hosts(topology, intent.get(topology.name), self._hosts)
         stored = intent.get(topology.name) or Stored(topology, 0, {}, home=self._loop.host)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
-        topology = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
+        addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
+        # Choosing addresses creates new objects. Sharing them here saves each later step a comparison.
+        topology = topology if addressed is topology else sharing(addressed, stored.declared)
         home = stored.home or self._loop.host
         tags, zones, meters, vnis = self._numbers(self._declared.layout(topology), stored, home, intent)
         return Stored(

@@ -18,6 +18,7 @@ from vswitchctl.model.topology import Interface, Link, Namespace, Router, Topolo
 from vswitchctl.planning.declared.pairing import pair_ordered, pair_unordered
 from vswitchctl.planning.declared.values import field_changes, written, written_keys
 from vswitchctl.topology.routing import default_gateways
+from vswitchctl.topology.sharing import alike
 
 SECTION_KINDS: Final = {
     "hosts": "host",
@@ -222,14 +223,15 @@ _LISTS: Final[Mapping[str, tuple[str, Callable[[Any], str], Collection[str], str
 
 
 def _differing(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
-    """Yield the name, old item and new item of each entry that is not the same object in both mappings."""
+    """Yield the name, old item and new item of each entry that differs between the mappings of `key`."""
     old_items, new_items = getattr(old, key, {}), getattr(new, key, {})
     if old_items is new_items:
         return
     yield from ((name, item, None) for name, item in old_items.items() if name not in new_items)
     for name, item in new_items.items():
-        if old_items.get(name) is not item:
-            yield name, old_items.get(name), item
+        old_item = old_items.get(name)
+        if old_item is not item and not alike(item, old_item):
+            yield name, old_item, item
 
 
 def _at(items: Sequence[Any], index: int | None) -> Any:

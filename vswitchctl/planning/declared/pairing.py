@@ -42,8 +42,16 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
 
     A rule that only has another number, because rules before it were added or removed, is not yielded.
     """
-    old_meanings, new_meanings = list(map(meaning, old)), list(map(meaning, new))
-    blocks = _differing_blocks(old_meanings, new_meanings)
+    # This saves time, and SequenceMatcher would not match rules that are frequent in a long list.
+    old_middle, new_middle = _differing_middle(old, new)
+    old_meanings = {index: meaning(old[index]) for index in old_middle}
+    new_meanings = {index: meaning(new[index]) for index in new_middle}
+    matcher = SequenceMatcher(a=list(old_meanings.values()), b=list(new_meanings.values()))
+    blocks = [
+        (old_middle[old_start:old_end], new_middle[new_start:new_end])
+        for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes()
+        if tag != "equal"
+    ]
     moved = _match(
         {index: old_meanings[index] for indexes, _ in blocks for index in indexes},
         {index: new_meanings[index] for _, indexes in blocks for index in indexes},
@@ -64,18 +72,12 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
             yield moved.get(index, edited.get(index)), index
 
 
-def _differing_blocks(old: Sequence[Hashable], new: Sequence[Hashable]) -> list[tuple[range, range]]:
-    """Return the ranges of indexes at which two lists differ."""
-    # SequenceMatcher ignores items that are frequent in a long list, so the common ends are removed first.
+def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tuple[range, range]:
+    """Return the indexes that remain without the equal rules at the start and at the end of both lists."""
     shorter = min(len(old), len(new))
     start = next((index for index in range(shorter) if old[index] != new[index]), shorter)
     end = next((index for index in range(shorter - start) if old[~index] != new[~index]), shorter - start)
-    matcher = SequenceMatcher(a=old[start : len(old) - end], b=new[start : len(new) - end])
-    return [
-        (range(start + old_start, start + old_end), range(start + new_start, start + new_end))
-        for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes()
-        if tag != "equal"
-    ]
+    return range(start, len(old) - end), range(start, len(new) - end)
 
 
 def _match(old: dict[int, Hashable], new: dict[int, Hashable]) -> dict[int, int]:
