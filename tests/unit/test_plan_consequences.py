@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.cli.plan_text import address_lines, traffic_lines
 from vswitchctl.model.intent import Stored
@@ -118,3 +120,11 @@ def test_a_joined_vm_that_finds_no_free_address_loses_its_network() -> None:
 def test_a_change_of_policy_does_not_examine_the_members() -> None:
     old = replace(stored(SHOP), members=(MEMBER,))
     assert renumbered_members(old, edited(("[5432]", "[3306]")).topology) is old.members
+
+
+def test_every_example_can_replace_the_next_example() -> None:
+    files = sorted((ROOT / "topologies").glob("*.yaml"))
+    examples = [stored(file.read_text(), file.name) for file in files]
+    for old, new in pairwise([None, *examples, None]):
+        plan = declared_plan(old, new)
+        assert plan.changes and plan.traffic is not None

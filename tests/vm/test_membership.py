@@ -149,3 +149,17 @@ def test_a_network_of_others_stays(host: Hypervisor, stack: HypervisorStack) -> 
     assert networks(host)["shop-web"] == ["active", "yes", "yes"]
     stack.cli("destroy", "site", "--yes")
     until(lambda: set(networks(host)) == {"web"}, "ours is gone")
+
+
+def test_a_plan_names_the_address_that_a_joined_vm_will_get(host: Hypervisor, stack: HypervisorStack) -> None:
+    stack.apply_text(TOPOLOGY)
+    host.define("a1", joins(A))
+    until(lambda: status(stack, f"interfaces/a1:{A}")[0] == "pending", "the VM has joined")
+    old = address(stack, "a1", A)
+    file = host.directory / "renumbered.yaml"
+    file.write_text(TOPOLOGY.replace("10.1.0.", "10.7.0."))
+    printed, plan = stack.cli("plan", str(file), code=2), stack.json("plan", str(file), "--impact", code=2)
+    stack.apply(file)
+    until(lambda: address(stack, "a1", A) != old, "the VM has another address")
+    assert f"address of a1: {old}/24 -> {address(stack, 'a1', A)}/24" in printed
+    assert (plan["declared"]["traffic"], plan["impact"]["lost"]) == ([], 0)

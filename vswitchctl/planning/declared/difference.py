@@ -62,8 +62,10 @@ class _Comparison:
     """Compares two documents. In each method, `old` or `new` is None if that document lacks the object."""
 
     def __init__(self, old: Declaration | None, new: Declaration | None) -> None:
-        self._old, self._old_sources = old or (None, {})
-        self._new, self._new_sources = new or (None, {})
+        self._old = old.topology if old else None
+        self._new = new.topology if new else None
+        self._old_sources = old.sources if old else {}
+        self._new_sources = new.sources if new else {}
 
     def changes(self) -> Iterator[DeclaredChange]:
         """Yield all changes, in the order of the document's sections."""

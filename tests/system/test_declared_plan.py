@@ -1,0 +1,42 @@
+"""The daemon's plan names a removed ACL, and real packets confirm the impact that it predicts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.daemon.stack import Stack
+from tests.support.scenarios.acl import pings
+
+CLOSED = """
+name: shop
+tenants: {shop: {}}
+networks: {lan: {tenant: shop, subnets: [10.1.0.0/24]}}
+acls: {postgres: [{direction: in, action: allow, protocol: tcp, ports: [5432]}]}
+nodes:
+  br0: {kind: bridge}
+  web1: {kind: namespace, tenant: shop, interfaces: {eth0: {network: lan, ip: auto}}}
+  db1: {kind: namespace, tenant: shop, interfaces: {eth0: {network: lan, ip: 10.1.0.12/24, acls: postgres}}}
+links: [{ends: ["web1:eth0", br0]}, {ends: ["db1:eth0", br0]}]
+"""
+
+
+@pytest.mark.default
+def test_a_plan_names_a_removed_acl_and_the_traffic_that_it_admits(stack: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "shop.yaml"
+    file.write_text(CLOSED)
+    stack.apply(file)
+    assert stack.cli("plan", str(file)).strip() == "Plan: 0 to add, 0 to change, 0 to remove"
+    assert not pings("web1", "10.1.0.12")
+
+    file.write_text(CLOSED.replace(", acls: postgres", ""))
+    assert stack.cli("plan", str(file), code=2).splitlines() == [
+        f"~ interface db1:eth0: acls: [postgres] -> []  ({file}:9)",
+        "Impact on traffic:",
+        "  gained all traffic except tcp 5432: web1:eth0 → db1:eth0",
+        "Plan: 0 to add, 1 to change, 0 to remove",
+    ]
+    stack.apply(file)
+    assert pings("web1", "10.1.0.12")
+    assert "lost   all traffic except tcp 5432" in stack.cli("rollback", "shop", "--yes")
