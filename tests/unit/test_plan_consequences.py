@@ -93,7 +93,8 @@ def test_a_joined_vm_gets_an_address_of_the_new_subnet_and_keeps_its_peers() -> 
     assert member.ip.startswith("10.7.0.")
     assert addresses(old, new)[1:] == [
         "address of db1:eth0: 10.1.0.12/24 -> 10.7.0.12/24. "
-        "The namespace changes at once, and connections that use the old address end.",
+        "The namespace changes at once, and connections that use the old address end. "
+        "A DHCP client in the namespace keeps its old lease for at most 60 minutes.",
         f"address of vm1: 10.1.0.50/24 -> {member.ip}. If the VM is running, it has no network on this "
         "interface until it renews its DHCP lease, which takes at most 60 minutes.",
     ]

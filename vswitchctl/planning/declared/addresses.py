@@ -76,15 +76,14 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
             if former is None or set(former.ip) == set(interface.ip):
                 continue
             end, is_vm = f"{name}:{interface_name}", isinstance(node, Vm)
+            consequence = _vm_consequence if is_vm else _namespace_consequence
             yield AddressChange(
                 name=name if is_vm and len(node.interfaces) == 1 else end,
                 interface=end,
                 old=former.ip,
                 new=interface.ip,
-                consequence=(
-                    _vm_consequence(former, interface, _has_dhcp(old, former) and _has_dhcp(new, interface))
-                    if is_vm
-                    else _namespace_consequence(former, interface)
+                consequence=consequence(
+                    former, interface, _has_dhcp(old, former) and _has_dhcp(new, interface)
                 ),
             )
 
@@ -93,10 +92,13 @@ def _has_dhcp(topology: Topology, interface: Interface) -> bool:
     return topology.networks[interface.network].dhcp is not None
 
 
-def _namespace_consequence(old: Interface, new: Interface) -> str:
+def _namespace_consequence(old: Interface, new: Interface, has_lease: bool) -> str:
     if set(old.ip) <= set(new.ip):
         return "The namespace gets the new address at once."
-    return "The namespace changes at once, and connections that use the old address end."
+    text = "The namespace changes at once, and connections that use the old address end."
+    if has_lease:
+        text += f" A DHCP client in the namespace keeps its old lease for at most {LEASE_MINUTES} minutes."
+    return text
 
 
 def _vm_consequence(old: Interface, new: Interface, has_lease: bool) -> str:
