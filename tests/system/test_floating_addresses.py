@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.daemon.stack import Stack, reused, until_pinged
+from tests.support.daemon.stack import Stack, reused, until, until_pinged
 from tests.support.daemon.traces import traced
 from tests.support.scenarios.acl import SILENCE, ask, pings, server
 from tests.support.scenarios.outsiders import inside
@@ -67,8 +67,11 @@ def test_clients_follow_an_address_that_is_announced(pair: Stack, version: int) 
 def test_a_holder_that_was_never_heard_is_asked_for(pair: Stack, version: int) -> None:
     address = FLOATING[version]
     said = traced(pair, "far", address)
-    assert not said["delivered"]
-    assert f"no interface has announced {address}" in said["sentence"]
+    assert said["delivered"] and said["back"] is None
+    assert (
+        said["sentence"]
+        == f"far:eth0 can reach lb1:eth0 or lb2:eth0; virtual IP {address} is not resolved yet"
+    )
     with holding("lb2", address, silent=True):
         for client in CLIENTS:
             until_pinged(client, address, "the gateway asks once a packet goes there")
@@ -180,11 +183,16 @@ def test_a_route_follows_its_next_hop(stack: Stack, tmp_path: Path) -> None:
         for name in ("lb1", "lb2"):
             inside("ip", "address", "add", "10.9.0.1/32", "dev", "eth0", namespace=name)
         said = traced(stack, "far", "10.9.0.1")["sentence"]
-        assert "no interface has announced the next hop of router red route 1" in said
+        assert said.startswith(f"lost on the way to next hop {FLOATING[4]}: "), "no firewall has the address"
         for holder in ("lb1", "lb2"):
             with holding(holder, FLOATING[4]):
                 for client in CLIENTS:
                     reaches_soon(client, "10.9.0.1")
+                until(
+                    lambda: traced(stack, "far", "10.9.0.1")["forth"]["fault"] is None, "the next hop replies"
+                )
+                said = traced(stack, "far", "10.9.0.1")["sentence"]
+                assert said.startswith(f"far:eth0 reaches {holder}:eth0, which has 10.9.0.1")
                 assert (
                     f"{holder}:eth0"
                     in traced(stack, "far", f"{holder}:eth0", packet="ip_dst=10.9.0.1")["sentence"]

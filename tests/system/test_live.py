@@ -98,7 +98,8 @@ def test_packets_that_port_security_drops(web: tuple[Stack, Path]) -> None:
         (found,) = live(stack, "--packet", f"ip_src={LIE}")
     line = line_of(file, "  other:") + 3
     assert found["sentence"] == (
-        f"dropped by port security: other:eth0 may not send from this address ({file}:{line})"
+        f"dropped by port security: other:eth0 may not send from IP address {LIE}; it may use {OTHER[0]}"
+        f" ({file}:{line})"
     )
     assert found["table"] == "source_address" and found["verdict"] == "dropped"
 

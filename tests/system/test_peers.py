@@ -132,7 +132,8 @@ def test_traces_of_another_host_from_the_command_line(hosts: Pair) -> None:
     live = ("trace", "--live", "web2a:eth0", "--timeout", "0.5")
     there = hosts[0].call(*live, "--host", "hv2")
     assert (there.returncode, there.stdout) == (0, "nothing was dropped for 0.5 s\n"), there.stderr
-    assert hosts[0].call(*live).returncode == 1, "it is not on this host"
+    here = hosts[0].call(*live)
+    assert (here.returncode, here.stdout) == (0, there.stdout), here.stderr
 
 
 def test_a_host_writes_nothing_on_another(hosts: Pair) -> None:

@@ -134,7 +134,8 @@ def test_lies_and_strangers(stack: Stack) -> None:
     assert "100% packet loss" in heard
     found = traced(stack, "red-web1", "red-web2", packet=f"ip_src={lie}")
     assert found["sentence"].startswith(
-        "dropped by port security: red-web1:eth0 may not send from this address ("
+        "dropped by port security: red-web1:eth0 may not send from IP address 10.1.0.66; it may use 10.1.0.11"
+        " ("
     )
     found = traced(stack, "red-web1", "red-web2", packet="dl_src=02:00:00:00:00:99")
     assert found["forth"]["hops"][-1]["table"] == "port_security"

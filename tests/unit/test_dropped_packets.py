@@ -15,11 +15,11 @@ from vswitchctl.tracing.entry import sender_at
 from vswitchctl.tracing.live_drops import (
     INTERVAL,
     Growth,
-    LiveFilter,
     PreviousDump,
     headers_of_drop,
     is_for_no_other,
 )
+from vswitchctl.tracing.live_filter import LiveFilter
 
 DATAPATH = {("netdev", 11): ("br-a", "a-if", 1), ("netdev", 13): ("br-a", "lan-if", 3)}
 

@@ -25,6 +25,7 @@ from vswitchctl.model.access import tenant_name
 from vswitchctl.model.hosts import FOR_TENANT
 from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.trace import FaultView, TraceView
 from vswitchctl.model.views import BridgeView, PortView, Status
 from vswitchctl.topology.tenants import own
 from vswitchctl.topology.validate import validate
@@ -205,6 +206,21 @@ def test_a_trace_that_meets_others_is_refused(api: ServedTls, red: httpx.Client,
         assert (answer.json()["detail"] == shared) is ("common" in str(view))
     finally:
         api.service.trace_views["shared/red1:eth0"] = before
+
+
+@pytest.mark.parametrize(
+    ("entity", "is_shown"), [("interfaces/red1:eth0", True), ("", False), ("nodes/blue1", False)]
+)
+def test_a_trace_shows_only_faults_of_the_tenants_own_parts(
+    api: ServedTls, red: httpx.Client, monkeypatch: pytest.MonkeyPatch, entity: str, is_shown: bool
+) -> None:
+    fault = FaultView(host="hv9", topology="shared", entity=entity, reason="eno9 is down")
+    sentence = "lost at port eno9 of br-a: eno9 is down"
+    view = traced(fault=fault, sentence=sentence).model_copy(update={"sentence": sentence})
+    monkeypatch.setitem(api.service.trace_views, "shared/red1:eth0", view)
+    answer = red.post("/trace", json={"source": "red1:eth0", "to": "red2:eth0"})
+    assert TraceView.model_validate_json(answer.text).has_fault
+    assert ("eno9" in answer.text, "hv9" in answer.text) == (is_shown, is_shown)
 
 
 def test_a_name_alone_is_a_tenant_of_each_topology_that_has_it(api: ServedTls) -> None:

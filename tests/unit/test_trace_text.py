@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.pipeline.trace_text import Measured, Output, flow_text, headers, parse_trace
-from vswitchctl.tracing.path import of_connection
+from vswitchctl.tracing.conntrack_entries import of_connection
 
 TRACES = Path(__file__).parents[1] / "golden/trace"
 

@@ -16,6 +16,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from vswitchctl.api.host import Host
+from vswitchctl.compiler.network_services import service_end
 from vswitchctl.errors import Forbidden, NotFound, Unreachable, UserError
 from vswitchctl.memo import Latest
 from vswitchctl.model.access import TenantName
@@ -287,6 +288,7 @@ class TenantScope:
     def _sees(self, way: Way, known: dict[str, Own]) -> bool:
         entities = {f"{name}/{entity}" for name, mine in known.items() for entity in mine.entities}
         ends = {one for mine in known.values() for one in (*mine.ends, *mine.document.nodes)}
+        ends |= {service_end(network) for mine in known.values() for network in mine.document.networks}
         uplinks = {
             name
             for topology in known

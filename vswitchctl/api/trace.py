@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
 from typing import Annotated
 
 from anyio import CapacityLimiter
-from fastapi import Query
+from fastapi import Query, Request
 from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
+from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled, unreachable
+from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.operations import AS_IT_COMES
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
-from vswitchctl.errors import VswitchctlError
+from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.access import Role
 from vswitchctl.model.trace import (
     LIVE_COUNT_MAX,
@@ -27,6 +32,14 @@ from vswitchctl.model.trace import (
     SwitchCommands,
     TraceRequest,
     TraceView,
+)
+from vswitchctl.tracing.live_hosts import (
+    MAX_HOSTS,
+    Batches,
+    hosts_of_endpoints,
+    hosts_to_watch,
+    merged,
+    remote_batches,
 )
 from vswitchctl.verification.hosts import answers_of
 
@@ -67,6 +80,7 @@ async def switch(asked: SwitchCommands, host: HostDep, waiting: WaitingDep) -> S
     },
 )
 async def live(
+    request: Request,
     host: HostDep,
     waiting: WaitingDep,
     source: Annotated[str | None, Query(description="where they come in, as of a trace")] = None,
@@ -84,10 +98,40 @@ async def live(
     """Packets that the switch drops now, each with the flow that decides, as NDJSON while they come.
 
     Read from the datapath's cache of real packets: nothing is added to a pipeline, and no packet is copied.
+    Without the parameter `host`, the stream has the dropped packets of all hosts.
     """
     query = LiveQuery(source=source, to=to, packet=packet, count=count, timeout=seconds)
-    batches = await in_thread(waiting, lambda: host.live_drops.live(query))
-    return StreamingResponse(_lines(batches, waiting), media_type="application/x-ndjson", headers=AS_IT_COMES)
+    batches, missing = await in_thread(waiting, lambda: _watch(request, host, query))
+    headers = {**AS_IT_COMES, **unreachable(missing, request)}
+    return StreamingResponse(_lines(batches, waiting), media_type="application/x-ndjson", headers=headers)
+
+
+def _watch(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
+    """Start watching the hosts of a query. Return their drops, and the reason for each missing host."""
+    peers = peers_of(request)
+    others: list[str] = []
+    with suppress(Unreachable):  # Without the database, the daemon can still watch its own host.
+        known = set() if is_of_one(request) else peers.known().keys() - {peers.host}
+        others = hosts_to_watch(host.store.read(), query, known) if known else []
+    if not others:
+        return host.live_drops.live(query), {}
+
+    def start(name: str) -> Batches:
+        if name == peers.host:
+            return host.live_drops.live(query)
+        return remote_batches(name, peers.open(name, question_of(request)))
+
+    names = [peers.host, *others[:MAX_HOSTS]]
+    with ThreadPoolExecutor(len(names)) as threads:
+        started = dict(
+            zip(names, threads.map(lambda name: outcome(partial(start, name)), names), strict=True)
+        )
+    for name in hosts_of_endpoints(host.store.read(), query):
+        if isinstance(error := started.get(name), VswitchctlError) and not isinstance(error, NotFound):
+            raise error
+    streams, missing = settled(started, peers.host)
+    missing |= dict.fromkeys(others[MAX_HOSTS:], f"at most {MAX_HOSTS} other hosts are watched at once")
+    return merged(streams, query.count), missing
 
 
 async def _lines(

@@ -86,7 +86,7 @@ def trace(
         typer.Option(
             "--host",
             metavar="HOST",
-            help="Ask this host's daemon; with --live: what is dropped there.",
+            help="Ask this host's daemon. With --live, watch only this host.",
             autocompletion=complete.hosts,
         ),
     ] = None,

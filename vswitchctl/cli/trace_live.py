@@ -26,7 +26,7 @@ MOST_ROWS = 100
 
 
 def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) -> None:
-    """Raises Exit with 2 where something was dropped. host: where they are dropped; None: the daemon's."""
+    """Raises Exit with 2 where something was dropped. Without `host`, all hosts are watched."""
     from vswitchctl.model.trace import DroppedPacket
 
     with context.client(ctx, host) as client:
@@ -53,10 +53,14 @@ def _print_lines(found: Iterator[DroppedPacket]) -> int:
     seen = 0
     for seen, view in enumerate(found, 1):  # noqa: B007
         print_text(view.sentence)
-        print_text(f"  {view.table} of {view.bridge}, from {view.entered}: {view.packet}")
+        print_text(f"  {view.table} of {view.bridge}{_on_host(view)}, from {view.entered}: {view.packet}")
         print_text(f"  {_counted(view)}")
         sys.stdout.flush()
     return seen
+
+
+def _on_host(view: DroppedPacket) -> str:
+    return f" on host {view.host}" if view.host else ""
 
 
 def _counted(view: DroppedPacket) -> str:
@@ -72,7 +76,7 @@ def _print_rows(found: Iterator[DroppedPacket]) -> int:
     rows: dict[tuple[str, str, str], DroppedPacket] = {}
     with Live(_table(rows), console=console(), auto_refresh=False) as shown:
         for view in found:
-            key = view.bridge, view.entered, view.packet
+            key = view.bridge + view.host, view.entered, view.packet
             rows.pop(key, None)
             rows[key] = view
             if len(rows) > MOST_ROWS:
@@ -90,6 +94,6 @@ def _table(rows: dict[tuple[str, str, str], DroppedPacket]) -> Table:
     for view in rows.values():
         table.add_row(
             str(view.packets), f"{view.packets_per_second:g}", view.entered, view.packet,
-            f"{view.bridge} {view.table}", view.sentence,
+            f"{view.bridge} {view.table}{_on_host(view)}", view.sentence,
         )  # fmt: skip
     return table

@@ -51,6 +51,7 @@ def verify(
         view = _result(client, request)
         if probe:
             view = _probed(client, view, request)
+        mirror_lines = _mirror_lines(client, view) if view.mirror_ports else []
     if json:
         print_json(view)
     else:
@@ -61,6 +62,8 @@ def verify(
         error_line(difference_line(one))
     if len(view.differences) > MOST_DIFFERENCES:
         error_line(f"and {len(view.differences) - MOST_DIFFERENCES} differences more; --json has them all")
+    for line in mirror_lines:
+        error_line(line)
     for blocked in view.blocked[:MOST_DIFFERENCES]:
         error_line(blocked_line(blocked))
     for protection in view.protections.failed[:MOST_DIFFERENCES]:
@@ -81,6 +84,17 @@ def _result(client: Client, request: VerifyRequest) -> VerifyView:
             status.update(f"verify: {progress.done} of {progress.total} packets followed")
     assert view is not None  # noqa: S101  # the client raises where the last one has none
     return view
+
+
+def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
+    """Name the mirrors that use ports of the topology. A trace shows only the port, so doctor is asked."""
+    from vswitchctl.model.doctor_views import FindingView
+
+    return [
+        f"{finding.found}. {finding.remedy}"
+        for finding in client.list("/doctor", FindingView)
+        if finding.check == "mirrors" and finding.topology == view.topology
+    ]
 
 
 def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.model.topology import Namespace, split_end
+from vswitchctl.drivers.netns import NETNS_DIR
+from vswitchctl.errors import UserError
+from vswitchctl.model.placement import HOME, placement
+from vswitchctl.model.topology import Namespace, Topology, split_end
 from vswitchctl.model.verify import DifferenceView, ProbeView
-from vswitchctl.topology.traffic import Traffic
+from vswitchctl.topology.traffic import ICMP, ICMPV6, Traffic
 from vswitchctl.verification.expected_matrix import Implied, Verdict, in_words
 from vswitchctl.verification.probe import observe
 from vswitchctl.verification.probe_traffic import Ask, Heard, asks, probe_traffic
@@ -22,30 +25,74 @@ def probe_differences(
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
     """Of endpoints of namespaces only: nothing sends or answers probes inside a guest.
 
-    Raises UserError where a namespace is not on this host, or the caller is not root.
+    Only the namespaces of this host send packets. They ping the endpoints of other hosts that they should
+    reach. Raises UserError if this host has none of the namespaces, or if the caller is not root.
     """
     topology = implied.topology
     asking, asked = (
         [end for end in ends if isinstance(topology.nodes[split_end(end)[0]], Namespace)]
         for ends in (sources, targets)
     )
+    absent = _namespaces_elsewhere(topology)
+    asking = [end for end in asking if split_end(end)[0] not in absent]
+    local = {end for end in asked if split_end(end)[0] not in absent}
     sample = chosen(implied, asking, asked, limit)
-    questions = [(one.source, one.to, implied.traffic[one.traffic]) for one in sample.questions]
+    questions = [
+        (packet.source, packet.to, implied.traffic[packet.traffic])
+        for packet in sample.questions
+        if packet.to in local or _is_allowed_ping(implied, packet)
+    ]
     packets = asks(topology, questions)
     number = {traffic: at for at, traffic in enumerate(implied.traffic)}
     wanted = {
         ask: [end for end in ends if _verdict(implied, ask, end, number).reaches]
         for ask, ends in packets.items()
     }
-    heard = probe_traffic(topology, packets, {ask: ends for ask, ends in wanted.items() if ends})
-    found = [*_by_packets(implied, packets, heard, number), *_by_frames(implied, asking, asked)]
+    heard = probe_traffic(
+        topology, packets, {ask: ends for ask, ends in wanted.items() if ends}, absent=absent
+    )
+    found = [
+        *_by_packets(implied, packets, heard, number),
+        *_by_frames(implied, asking, sorted(local), absent),
+    ]
     view = ProbeView(
         asked=len(packets) - len(heard.unasked),
         answered=len(heard.answered),
         sample=sample.words,
-        unasked=tuple(sorted(set(heard.unasked.values()))),
+        unasked=(*sorted(set(heard.unasked.values())), *([_not_probed(topology, absent)] if absent else [])),
     )
     return view, tuple(found)
+
+
+def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
+    """Return the namespaces that this host does not have. Raise UserError if it has none of them."""
+    namespaces = {name for name, node in topology.nodes.items() if isinstance(node, Namespace)}
+    absent = frozenset(name for name in namespaces if not (NETNS_DIR / name).exists())
+    if absent and absent == namespaces:
+        raise UserError(
+            f"--probe sends packets from the namespaces of this host, but topology '{topology.name}' has "
+            f"none here",
+            f"run the command on {_host_words(topology, absent)}, or leave out --probe",
+        )
+    return absent if topology.hosts else frozenset()
+
+
+def _host_words(topology: Topology, nodes: Collection[str]) -> str:
+    places = placement(topology)
+    hosts = sorted({places.get(node, "") for node in nodes} - {HOME, ""})
+    return f"host {' or '.join(hosts)}" if hosts else "the host that has its namespaces"
+
+
+def _not_probed(topology: Topology, absent: Collection[str]) -> str:
+    return (
+        f"The namespaces of other hosts sent no packets and received only pings. To probe from them, run the "
+        f"command on {_host_words(topology, absent)}."
+    )
+
+
+def _is_allowed_ping(implied: Implied, packet: SampledPacket) -> bool:
+    is_ping = implied.traffic[packet.traffic].protocol in (ICMP, ICMPV6)
+    return is_ping and implied.verdicts(packet.source, packet.to)[packet.traffic].reaches
 
 
 def _verdict(implied: Implied, ask: Ask, to: str, number: Mapping[Traffic, int]) -> Verdict:
@@ -69,7 +116,9 @@ def _by_packets(
                 yield _view(implied, question, f"{end} answers" if end in answered else said)
 
 
-def _by_frames(implied: Implied, asking: Sequence[str], asked: Sequence[str]) -> Iterator[DifferenceView]:
+def _by_frames(
+    implied: Implied, asking: Sequence[str], asked: Sequence[str], absent: Collection[str]
+) -> Iterator[DifferenceView]:
     frame = len(implied.traffic) - 1
     pairs: dict[Pair, bool] = {
         (a, b): implied.verdicts(a, b)[frame].reaches
@@ -81,7 +130,7 @@ def _by_frames(implied: Implied, asking: Sequence[str], asked: Sequence[str]) ->
     def complete(seen: Observations) -> bool:
         return all(pair in seen.heard for pair, reaches in pairs.items() if reaches)
 
-    heard = observe(implied.topology, complete).heard
+    heard = observe(implied.topology, complete, absent=absent).heard
     for pair, reaches in pairs.items():
         if (pair in heard) != reaches:
             found = f"{pair[1]} heard it" if pair in heard else f"{pair[1]} did not hear it"

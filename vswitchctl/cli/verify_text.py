@@ -255,6 +255,8 @@ def summary(view: VerifyView) -> str:
         found = f"{len(view.differences)} differences"
     elif view.protections.failed:
         found = "host protection is missing or faulty"
+    elif view.mirror_ports:
+        found = f"a foreign mirror outputs to port {', '.join(view.mirror_ports)}"
     elif proof.beyond:
         found = f"{proof.beyond} could not be followed to other machines"
     elif view.blocked:

@@ -27,7 +27,7 @@ def enter(namespace: str) -> None:
     except FileNotFoundError:
         raise UserError(
             f"the namespace '{namespace}' is not on this host",
-            "apply the topology first: vswitchctl apply FILE",
+            "check the state of its topology: vswitchctl show topologies",
         ) from None
     try:
         if _LIBC.setns(handle, _CLONE_NEWNET) != 0:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from vswitchctl.compiler.acls import set_numbers
+from vswitchctl.compiler.network_services import service_end
 from vswitchctl.compiler.routing import router_numbers
 from vswitchctl.errors import NotFound
 from vswitchctl.flows.physical_lans import LanPaths
@@ -52,6 +53,14 @@ class HostNames:
             towards={**{key: self.towards[key] for key in ports if key in self.towards}, **other.towards},
         )
 
+    def without_bridge(self, bridge: str) -> HostNames:
+        """Return these names without a bridge and its ports."""
+        return replace(
+            self,
+            bridges={name: spec for name, spec in self.bridges.items() if name != bridge},
+            ofports={key: number for key, number in self.ofports.items() if key.bridge != bridge},
+        )
+
     @cached_property
     def tunnels(self) -> Mapping[tuple[str, int], str]:
         """(bridge, OpenFlow port) -> the bridge at the other end of the tunnel."""
@@ -90,6 +99,15 @@ class HostNames:
             if key in self.ofports and spec.owner in self.links
             for end in self.links[spec.owner].ends
             if end != key.bridge
+        }
+
+    @cached_property
+    def services(self) -> Mapping[tuple[str, int], str]:
+        """Map a bridge and the OpenFlow port of a DHCP and DNS service to the name of that service."""
+        return {
+            port: service_end(owner.entity.split("/")[1])
+            for port, owner in self.port_owners.items()
+            if owner.entity.startswith("networks/")
         }
 
     @cached_property

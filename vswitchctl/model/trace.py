@@ -179,6 +179,7 @@ class DroppedPacket(View):
     """
 
     time: datetime
+    host: str = Field("", description="The host that dropped it, if several hosts were watched.")
     packet: str = Field(description="its headers, in the form of ovs-fields(7)")
     entered: str = Field(description="where it came in: an end, an uplink, a Linux bridge, a bridge")
     topology: str

@@ -167,6 +167,10 @@ class VerifyView(View):
     protections: ProtectionsView = ProtectionsView()
     assumptions: tuple[AssumptionView, ...] = ()
     blocked: tuple[BlockedView, ...] = Field((), description="The faults that block intended traffic.")
+    mirror_ports: tuple[str, ...] = Field(
+        (),
+        description="Ports of the topology that are the output of a foreign mirror.",
+    )
     unresolved: tuple[str, ...] = Field(
         (), description="Addresses whose MAC address the switch has not learned yet. They are not failures."
     )
@@ -176,7 +180,7 @@ class VerifyView(View):
         """Whether the network does what the intent implies. False, too, where a machine cannot be asked."""
         leaks = any(one.status == "false" for one in self.isolation)
         unproven = self.proof.beyond or self.isolation_lost or self.protections.failed
-        return not (self.differences or self.blocked or leaks or unproven)
+        return not (self.differences or self.blocked or self.mirror_ports or leaks or unproven)
 
     @property
     def isolation_lost(self) -> bool:

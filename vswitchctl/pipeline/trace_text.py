@@ -21,6 +21,8 @@ _SECTION = re.compile(r"\n={20,}\n((?:(?!={20,}\n)[^\n]*\n)+)={20,}\n")
 """Of several lines where Open vSwitch says that it simulates NAT."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
 _MEASURE = re.compile(r"check_pkt_larger\((\d+)\)->")
+_MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for mirroring")
+"""The message of xlate_actions in ofproto/ofproto-dpif-xlate.c."""
 _FIELD = re.compile(r"(?:NXM_NX|NXM_OF|OXM_OF)_(\w+)")
 
 
@@ -73,7 +75,8 @@ class Traced:
     """One path of a packet, up to conntrack. final: the packet afterwards. commits: zones that store it.
 
     measured: None where its length did not matter. Else the steps behind are those of a short packet, and
-    `final` is what the packet was when it was measured.
+    `final` is what the packet was when it was measured. `mirror_port` names the ingress port if the switch
+    drops the packet because that port is the output port of a mirror.
     """
 
     flow: str
@@ -83,6 +86,7 @@ class Traced:
     forks: tuple[Fork, ...]
     commits: frozenset[int]
     measured: Measured | None = None
+    mirror_port: str = ""
 
 
 @dataclass
@@ -242,6 +246,7 @@ def parse_trace(text: str) -> Traced:
         tuple(forks),
         frozenset(map(int, _COMMIT.findall(_after("Datapath actions: ", first) or ""))),
         reader.measured,
+        mirror[1] if (mirror := _MIRROR.search(first)) else "",
     )
 
 

@@ -10,6 +10,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.intent import Stored
+from vswitchctl.model.placement import placement
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.topology.floating import floating_last
@@ -92,6 +93,18 @@ def find_sender(names: HostNames, text: str) -> Sender:
     if not matches:
         raise _unknown(names, text, name)
     return _entered(names, *_only(text, matches))
+
+
+def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
+    """Return the endpoint with this name, without a bridge or a port, if it is on another host."""
+    stored, name = _stored(names, text)
+    matches = list(_ends(stored, name))
+    if not matches:
+        return None
+    topology, end = _only(text, matches)
+    node = split_end(end)[0]
+    is_elsewhere = node in placement(topology.topology) and node not in names.here[topology.topology.name]
+    return Sender(topology, end, "", 0) if is_elsewhere else None
 
 
 def find_entry(names: HostNames, text: str, port: str = "") -> Sender:

@@ -105,16 +105,16 @@ class Hosts:
 
         Raises UserError, Unreachable.
         """
-        if not _named(self.names.intent, text):
+        if not named_nodes(self.names.intent, text):
             self._know_all()
-        for stored, node in _named(self.names.intent, text):
+        for stored, node in named_nodes(self.names.intent, text):
             self.cross(stored, node)
 
     def read_faults(self, *texts: str) -> None:
         """Ask the hosts of these endpoints or nodes for their health, concurrently."""
-        if not all(_named(self.names.intent, text) for text in texts):
+        if not all(named_nodes(self.names.intent, text) for text in texts):
             self._know_all()
-        nodes = [node for text in texts for node in _named(self.names.intent, text)]
+        nodes = [node for text in texts for node in named_nodes(self.names.intent, text)]
         self.faults.read_all(filter(None, (self._daemon_host(stored, node) for stored, node in nodes)))
 
     def _daemon_host(self, stored: Stored, node: str) -> str:
@@ -183,7 +183,8 @@ def names_of(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNa
     )
 
 
-def _named(intent: Intent, text: str) -> list[tuple[Stored, str]]:
+def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
+    """Return each node that a text such as 'web1:eth0' or 'TOPOLOGY/web1' can mean."""
     topology, _, name = text.rpartition("/")
     node = split_end(name)[0]
     return [

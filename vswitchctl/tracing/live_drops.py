@@ -20,17 +20,13 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.names import HostNames
-from vswitchctl.flows.packet_fields import Headers, compatible, known_of, port_apart
-from vswitchctl.flows.would_match import KnownFields, known_fields
+from vswitchctl.flows.packet_fields import Headers
 from vswitchctl.model.state import PortKey
-from vswitchctl.model.topology import Link, Topology
 from vswitchctl.model.trace import DroppedPacket, LiveQuery
-from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.datapath_text import (
     Megaflow,
     Ports,
@@ -44,129 +40,12 @@ from vswitchctl.pipeline.registers import OUT_PORT, ZONE
 from vswitchctl.pipeline.tables import FLOOD
 from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_trace, vlan_of
 from vswitchctl.reconcile.loop import Loop
-from vswitchctl.tracing.entry import Sender, find_entry, find_sender, sender_at
-from vswitchctl.tracing.packet import Packet, address_of
+from vswitchctl.tracing.entry import Sender, find_sender, sender_at
+from vswitchctl.tracing.live_filter import LiveFilter
+from vswitchctl.tracing.packet import Packet
 from vswitchctl.tracing.path import Appctl
 from vswitchctl.tracing.verdict import Destination, Judge
 from vswitchctl.tracing.walk import Walk
-
-_WORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
-_SIDES = ("src", "dst")
-
-
-class LiveFilter:
-    """A query as conditions. Raises NotFound and UserError where it makes no sense."""
-
-    def __init__(self, names: HostNames, query: LiveQuery) -> None:
-        fields, port = port_apart(query.packet)
-        if port and not query.source:
-            raise UserError("in_port of which bridge?", "name the bridge as FROM")
-        self._known: KnownFields = known_fields([fields])
-        self._source = find_entry(names, query.source, port) if query.source else None
-        self._address = address_of(query.to)
-        self._to = find_sender(names, query.to) if query.to and not self._address else None
-        self._direct = self._source is not None and (
-            not self._source.is_end or _crosses_once(names, self._source)
-        )
-
-    @property
-    def narrow(self) -> bool:
-        """Whether Open vSwitch can leave out nearly all: packets from one port, between two addresses."""
-        return self._direct and bool(self._peers())
-
-    def text(self, kind: str, ports: Ports, *, large: bool) -> str:
-        """For `dpctl/dump-flows filter=`; '' where it can leave out nothing.
-
-        It compares the first packet of each flow of the cache, so it has port and Ethernet type, which are
-        the same for all packets of a flow; addresses only where the cache is large.
-        """
-        ethernet = self._exact(f.ETH_TYPE)
-        words = [_WORDS[ethernet]] if ethernet in _WORDS else []
-        if self._source is not None and self._direct:
-            place = (self._source.bridge, self._source.port)
-            words += [
-                f"in_port={port}" for (of, port), (bridge, _, number) in ports.items()
-                if of == kind and (bridge, number) == place
-            ]  # fmt: skip
-        return ",".join([*words, *self._peers()] if large else words)
-
-    def _exact(self, field: f.Field) -> int | None:
-        """The one value of the field that is wanted, where it is known."""
-        parts = self._known.get(field.header & ~0x1FF, ())
-        return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
-
-    def _peers(self) -> list[str]:
-        """Source and destination address; none where not both are known."""
-        four = self._exact(f.IPV4_SRC), self._exact(f.IPV4_DST)
-        six = self._exact(f.IPV6_SRC), self._exact(f.IPV6_DST)
-        if None not in four:
-            return [f"nw_{side}={IPv4Address(peer or 0)}" for side, peer in zip(_SIDES, four, strict=True)]
-        if None not in six:
-            return [f"ipv6_{side}={IPv6Address(peer or 0)}" for side, peer in zip(_SIDES, six, strict=True)]
-        return []
-
-    def fits(self, packet: Headers, entered: Sender) -> bool:
-        """Whether a dropped packet is wanted. packet: its headers. entered: where it came in."""
-        if not compatible(known_of(packet), self._known):
-            return False
-        if self._source is not None and not _is_from(self._source, packet, entered):
-            return False
-        to = next((name for name in ("nw_dst", "ipv6_dst", "arp_tpa") if name in packet), "")
-        if self._address:
-            return not to or _may_be(packet, to, self._address)
-        if self._to is not None:
-            addresses = [*self._to.addresses(4), *self._to.addresses(6)]
-            if to and addresses:
-                return any(_may_be(packet, to, address) for address in addresses)
-            return _may_be(packet, "dl_dst", self._to.mac)
-        return True
-
-
-def _may_be(packet: Headers, name: str, value: str) -> bool:
-    """Whether a header of a dropped packet may have this value: it may be missing, or known in part."""
-    if name not in packet:
-        return True
-    if (":" in value) != (":" in packet[name]):
-        return False
-    return compatible(known_of({name: packet[name]}), known_of({name: value}))
-
-
-def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
-    """Whether it came in where the source's packets do, or has its addresses where it came over a link."""
-    has_its_mac = _may_be(packet, "dl_src", source.mac) if source.is_end else True
-    if (entered.bridge, entered.port) == (source.bridge, source.port):
-        return has_its_mac or not source.via
-    if not source.is_end or entered.is_end:
-        return False
-    addresses = [*source.addresses(4), *source.addresses(6)]
-    names = [name for name in ("nw_src", "ipv6_src") if name in packet]
-    return has_its_mac or any(_may_be(packet, name, address) for name in names for address in addresses)
-
-
-def _crosses_once(names: HostNames, source: Sender) -> bool:
-    """Whether its packets keep their `in_port` all the way: links between bridges are patch ports."""
-    topology = source.topology
-    for owner, link in names.links.items():
-        if owner.topology == topology.name and not set(link.ends) - topology.nodes.keys():
-            kinds = {spec.type for spec in names.ports.values() if spec.owner == owner}
-            inner = all(topology.nodes[end].kind in ("bridge", "linux-bridge") for end in link.ends)
-            if inner and kinds != {"patch"} and not _is_leaf(topology, link):
-                return False
-    return True
-
-
-def _is_leaf(topology: Topology, link: Link) -> bool:
-    """A Linux bridge with one link to a bridge: what goes there does not come back."""
-    linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
-    if len(linux) != 1:
-        return False
-    others = [
-        other_link
-        for other_link in topology.links
-        if linux[0] in other_link.ends and not set(other_link.ends) - topology.nodes.keys()
-    ]
-    return len(others) == 1
-
 
 INTERVAL = 1.0
 """Minimum seconds between two dumps of the cache."""
@@ -333,7 +212,9 @@ def _walk(names: HostNames, traced: Traced, growth: Growth, sender: Sender) -> W
             bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
             resumed = len(list(itertools.takewhile(lambda step: step.bridge == entered, steps)))
             steps[:resumed] = [step._replace(bridge=bridge) for step in steps[:resumed]]
-    return Walk(steps, list(range(-1, len(steps) - 1)), ends=[len(steps) - 1], zone=zone)
+    last = len(steps) - 1
+    mirror_ports = {last: traced.mirror_port} if traced.mirror_port else {}
+    return Walk(steps, list(range(-1, last)), ends=[last], zone=zone, mirror_ports=mirror_ports)
 
 
 def _zone(flow: str) -> int:

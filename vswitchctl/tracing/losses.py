@@ -98,7 +98,7 @@ class Losses:
             yield Loss(fault, exit_.step, f"on the way to next hop {address}")
 
     def _next_hop(self, exit_: Exit) -> str:
-        """Return the address to which a router forwarded the packet, or '' if it was not routed."""
+        """Return the next hop of the packet's route, or its destination if that is directly connected."""
         for step in reversed(self._walk.way_to(exit_.step)):
             cause = self._owner(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
             if cause is not None:
@@ -106,8 +106,8 @@ class Losses:
                 router = self._source.topology.routers.get(name) if section == "routers" else None
                 if router is not None and 0 < cause[1] <= min(len(router.routes), FLOATING_RULE):
                     return router.routes[cause[1] - 1].via
-                return exit_.destination
-        return ""
+                break
+        return exit_.destination
 
     def _at_nat(self, step: int) -> Iterator[Loss]:
         cause = self._owner(step)

@@ -3,23 +3,29 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from ipaddress import ip_address, ip_interface
+from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.errors import UserError
 from vswitchctl.flows.packet_fields import Headers, of_version, protocol_word
-from vswitchctl.model.topology import Uplink
+from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.floating import possible_holders
 from vswitchctl.topology.nat import outer_owner, sharing_routers
-from vswitchctl.topology.routing import is_routed, router_of
+from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
 from vswitchctl.tracing.entry import Sender
+from vswitchctl.tracing.service_packets import addresses_of_service
 
 UNKNOWN_TYPE = "0x88b5"
 """An Ethernet type for experiments, IEEE 802: no flow matches it."""
 
 OUTSIDE = "00:00:5e:00:53:01"
 """Default source MAC from outside: one for documentation, RFC 7042 section 2.1.1."""
+
+UNDECLARED = "00:00:5e:00:53:02"
+"""This MAC address stands for a host in the source's subnet that the topology does not declare."""
+
+BROADCAST = "ff:ff:ff:ff:ff:ff"
 
 TTL = "64"
 """As Linux sends (net.ipv4.ip_default_ttl)."""
@@ -88,8 +94,47 @@ _PORTS = {"6": "tcp", "17": "udp", "132": "sctp"}
 _ICMP = {"1": "icmp", "58": "icmpv6"}
 
 
+def group_mac(source: Sender, address: str) -> str:
+    """Return the MAC address for a broadcast or multicast address, or '' for any other address."""
+    if not address:
+        return ""
+    group = ip_address(address)
+    if group.is_multicast:  # RFC 1112 section 6.4 and RFC 2464 section 7 define the mapping.
+        mac = (
+            0x01005E << 24 | int(group) & 0x7FFFFF
+            if group.version == 4
+            else 0x3333 << 32 | int(group) & 0xFFFFFFFF
+        )
+        return mac.to_bytes(6).hex(":")
+    subnets = (ip_network("0.0.0.0/0"), *(ip_interface(own).network for own in source.own))
+    with_broadcast = (subnet for subnet in subnets if subnet.version == 4 and subnet.prefixlen < 31)
+    return BROADCAST if any(group == subnet.broadcast_address for subnet in with_broadcast) else ""
+
+
+def exits_to_undeclared(source: Sender) -> frozenset[str]:
+    """Return the uplinks and Linux bridges behind which the source's network can have undeclared hosts."""
+    nodes = source.topology.nodes.items()
+    linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
+    return frozenset({*uplinks_of(source.topology, source.network), *linux})
+
+
 def next_mac(source: Sender, address: str, to: Sender | None) -> str:
-    """Destination MAC from `source` to an address: its owner's, or that of the network's gateway."""
+    """Return the destination MAC address that `source` uses for an IP address."""
+    well_known = "" if to is not None else group_mac(source, address) or _service_mac(source, address)
+    return well_known or _neighbour_mac(source, address, to)
+
+
+def _service_mac(source: Sender, address: str) -> str:
+    """Return the MAC address for an address of the network's DHCP and DNS service, or else ''."""
+    topology, network = source.topology, source.network
+    if address not in addresses_of_service(topology, network):
+        return ""
+    is_gateway = network in router_of(topology) and address in topology.networks[network].gateway
+    return topology.gateway_mac(network) if is_gateway else topology.service_mac(network)
+
+
+def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the MAC address of the address's owner, or of the network's gateway."""
     topology, network = source.topology, source.network
     translated = address and outer_owner(topology, address) is not None
     if translated and network in sharing_routers(topology):
@@ -104,6 +149,8 @@ def next_mac(source: Sender, address: str, to: Sender | None) -> str:
                 f"{address} is a floating address: {' or '.join(holders)} has it",
                 f"name the one to ask about: trace {source.end} {holders[0]} --packet ip_dst={address}",
             )
+        if exits_to_undeclared(source):
+            return UNDECLARED
         raise UserError(
             f"no end that is declared in network {network} has the address {address}",
             "give the MAC it may have: packet dl_dst=...",
@@ -154,7 +201,8 @@ def _first(request: TraceRequest, headers: Headers, source: Sender, to: Sender |
     if request.protocol == "any" or (protocol_word(headers) in ("", "arp") and "dl_type" in headers):
         return _frame(request, headers, source, to)
     if protocol_word(headers) == "arp":
-        return {"dl_src": source.mac, "dl_dst": "ff:ff:ff:ff:ff:ff"} | headers
+        sender = {"arp_sha": headers.get("dl_src", source.mac)} if "arp_spa" in headers else {}
+        return {"dl_src": source.mac, "dl_dst": BROADCAST} | sender | headers
     version, addresses, peer = _addresses(request, headers, source, to)
     fields = _ip(request, headers, version, {"src": addresses, "dst": peer})
     fields["dl_src"] = source.mac

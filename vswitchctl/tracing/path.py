@@ -11,18 +11,16 @@ import re
 from collections import deque
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import replace
-from ipaddress import ip_address
 from typing import NamedTuple
 
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.flows.names import HostNames
 from vswitchctl.flows.would_match import CT_FLAGS
-from vswitchctl.model.conntrack import CARRIED, RENEWED
 from vswitchctl.model.state import OvsPortSpec, PortKey
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET
-from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_WORDS, OUT_PORT, TOO_LARGE
-from vswitchctl.pipeline.tables import NEXT_HOP_KNOWN
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, TOO_LARGE
+from vswitchctl.pipeline.tables import FLOATING_KNOWN, L2_LOOKUP, NEXT_HOP_KNOWN
 from vswitchctl.pipeline.trace_text import (
     Fork,
     Measured,
@@ -34,6 +32,17 @@ from vswitchctl.pipeline.trace_text import (
     parse_trace,
 )
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.tracing.conntrack_entries import (
+    ESTABLISHED,
+    ICMP_PROTOCOLS,
+    NEW,
+    RELATED,
+    RELATED_REPLY,
+    REPLY,
+    UNTRACKED,
+    Connection,
+    of_connection,
+)
 from vswitchctl.tracing.packet import Packet
 from vswitchctl.tracing.translation import (
     ADDRESSED,
@@ -44,6 +53,7 @@ from vswitchctl.tracing.translation import (
     translated,
     undone,
 )
+from vswitchctl.tracing.unresolved import holder_macs, unresolved_address
 from vswitchctl.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
 
 Appctl = Callable[..., str]
@@ -61,17 +71,11 @@ Command = tuple[str, ...]
 MOST_TRACES = 256
 """Maximum for one packet. A flood of two hundred ports with conntrack each takes as many."""
 
-NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|trk"
-RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"
-
 VID_PRESENT = 0x1000
 """OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8."""
 
 
 Remembered = Mapping[int, tuple[str, int]]
-
-Connection = tuple[str, str, str, str, str]
-"""Protocol number, addresses and ports of its first packet; of ICMP type and code."""
 
 
 class GivenConnection(NamedTuple):
@@ -192,6 +196,13 @@ class Walker:
         goes_on = [self._leave(output, traced, offset) for output in traced.outputs]
         if traced.steps and traced.steps[-1].table == NEXT_HOP_KNOWN.id:
             goes_on.append(self._to_unresolved_next_hop(traced))
+        if traced.steps and (traced.steps[-1].bridge, traced.steps[-1].table) == (
+            todo.bridge,
+            FLOATING_KNOWN.id,
+        ):
+            goes_on.append(self._to_possible_holders(traced))
+        if traced.mirror_port:
+            self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
         if not traced.forks and not any(goes_on) and traced.steps:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
@@ -203,13 +214,22 @@ class Walker:
         uplink = self._names.behind.get((step.bridge, port))
         if uplink is None or not cookies.is_ours(step.cookie):
             return False
-        self._walk.unresolved.append(f"next hop {self._next_hop_address(last, fields)}")
+        self._walk.unresolved.append(f"next hop {unresolved_address(self._walk, last, fields)}")
         self._walk.arrive(uplink, self._exit(step.bridge, port, last, fields), fields)
         return True
 
-    def _next_hop_address(self, step: int, fields: Mapping[str, str]) -> str:
-        words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
-        return str(ip_address(b"".join(self._walk.register(word, step).to_bytes(4) for word in words)))
+    def _to_possible_holders(self, traced: Traced) -> bool:
+        """Send the packet to each interface that may reply for a virtual IP that is not resolved yet."""
+        last = len(self._walk.steps) - 1
+        step, fields = self._walk.steps[last], headers(traced.final, registers=True)
+        address = unresolved_address(self._walk, last, fields)
+        macs = holder_macs(self._names, self._walk, last, address) if cookies.is_ours(step.cookie) else []
+        for mac in macs:
+            flow = flow_text({**fields, "in_port": "0", "dl_dst": mac})
+            self._todo.append(_Todo(step.bridge, flow, L2_LOOKUP.id, last))
+        if macs:
+            self._walk.unresolved.append(f"virtual IP {address}")
+        return bool(macs)
 
     def _exit(self, bridge: str, port: int, step: int, fields: Mapping[str, str]) -> Exit:
         destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
@@ -235,7 +255,8 @@ class Walker:
 
     def _leave(self, output: Output, traced: Traced, offset: int) -> bool:
         """Follow an output over its link; False where nothing is behind the port."""
-        end = self._names.behind.get((output.bridge, output.port))
+        port = output.bridge, output.port
+        end = self._names.behind.get(port) or self._names.services.get(port)
         if end is None:
             return False
         if output.vid is not None and f"{end}.{output.vid}" in self._names.vlans:
@@ -348,7 +369,7 @@ class Walker:
         if self._told is not None:
             return self._as_told(self._told, fork, zone, connection)
         # An echo request has a number of its own each time.
-        entry = None if connection[0] in _ICMP else self._known(fork, zone, connection)
+        entry = None if connection[0] in ICMP_PROTOCOLS else self._known(fork, zone, connection)
         return ConntrackLookup(zone, *(entry or (NEW, 0)), known=entry is not None)
 
     def _as_told(
@@ -387,28 +408,3 @@ def _command(todo: _Todo) -> Command:
     if todo.table is None:
         return "ofproto/trace", todo.bridge, todo.flow
     return "ofproto/trace-packet-out", todo.bridge, todo.flow, f"resubmit(,{todo.table})"
-
-
-_TUPLE = re.compile(
-    r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"
-)
-_ICMP = {"1": "icmp", "58": "icmpv6"}
-_WORDS = {"6": "tcp", "17": "udp", "132": "sctp", **_ICMP}
-
-
-def of_connection(line: str, connection: Connection) -> tuple[str, int] | None:
-    """(state, mark) where a line of dpctl/dump-conntrack is of the packet's connection.
-
-    An entry transferred from another switch is taken as its first packet will renew it.
-    For echo requests, any between the two hosts matches: a traced packet has no ICMP id.
-    """
-    protocol, *ends = connection
-    if not line.startswith(f"{_WORDS.get(protocol)},"):
-        return None
-    for side, *match in _TUPLE.findall(line):
-        if [text for text in match if text] == ends:
-            marked = re.search(r",mark=(\d+)", line)
-            mark = int(marked[1]) if marked else 0
-            opened = (side == "orig") != bool(mark & CARRIED)
-            return (ESTABLISHED if opened else REPLY), mark & ~(CARRIED | RENEWED)
-    return None

@@ -8,6 +8,7 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.compiler.network_services import service_end
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.names import HostNames
@@ -16,6 +17,7 @@ from vswitchctl.model.health import ReadHealth
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.trace import TraceRequest, TraceView, Way
+from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.topology.floating import possible_holders
@@ -23,18 +25,28 @@ from vswitchctl.topology.mtu import network_mtus
 from vswitchctl.topology.nat import behind
 from vswitchctl.topology.routing import router_of
 from vswitchctl.tracing.bridge_firewall import with_remark
+from vswitchctl.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.tracing.hosts import Hosts
 from vswitchctl.tracing.losses import Losses, fault_view
-from vswitchctl.tracing.packet import Packet, address_of, answer_mac, first_packet, in_network
+from vswitchctl.tracing.packet import (
+    UNDECLARED,
+    Packet,
+    address_of,
+    answer_mac,
+    exits_to_undeclared,
+    first_packet,
+    group_mac,
+    in_network,
+)
 from vswitchctl.tracing.path import (
-    ESTABLISHED,
     Appctl,
     GivenConnection,
     Walker,
     of_answer,
     state_of,
 )
+from vswitchctl.tracing.service_packets import as_dhcp_request, is_served, reply_addresses
 from vswitchctl.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.tracing.verdict import Destination, Judge
 from vswitchctl.tracing.walk import Walk
@@ -70,6 +82,8 @@ class TraceService:
         hosts.meet(request.source)
         source = in_network(find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers)
         _refuse_long(source, request.size)
+        if source.is_end:
+            request, headers = as_dhcp_request(request, headers, source.mac)
         to = _destination(hosts, source, request, headers)
         holders = _holders(hosts, source, request.to)
         to = None if holders else to
@@ -79,9 +93,16 @@ class TraceService:
         goal = Destination(frozenset(), anything=True) if request.to is None else _goal(source, to)
         if holders:
             goal = Destination(holders, end=True, floating=request.to or "")
+        is_group = bool(group_mac(source, address_of(request.to)))
+        if is_group:
+            goal = Destination(frozenset(), anything=True)
         name = request.to or "" if to is None else to.end
         forth, walk = _way(hosts, packet, source, name, goal, told=_told(request, packet))
-        if goal.anything or goal.floating:
+        if forth.verdict == "delivered" and forth.reached == (service_end(source.network),):
+            return _served(hosts, packet, source, name, forth, walk)
+        if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED:
+            forth = _to_undeclared(forth, source, name)
+        if (goal.anything and not is_group) or goal.floating:
             to = _end_at(hosts.names, source, walk, to)
         if forth.verdict != "delivered" or to is None or not packet.has_answer:
             delivered = forth.verdict in ("delivered", "answered")
@@ -90,15 +111,47 @@ class TraceService:
             )
             return with_remark(view, source, to, self._loop.host)
         reply = _back(hosts, packet, source, to, walk)
-        good = reply.verdict == "delivered"
-        outcome = "comes back" if good else f"does not come back: {reply.sentence}"
-        sentence = f"{forth.sentence}; its answer {outcome}"
-        if reply.fault is not None:
-            sentence = f"the packet arrives at {to.end}, but the reply is {reply.sentence}"
-        view = TraceView(
-            source=source.end, to=to.end, sentence=sentence, delivered=good, forth=forth, back=reply
-        )
+        view = _with_reply(source, to.end, forth, reply)
         return with_remark(view, source, to, self._loop.host)
+
+
+def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
+    good = reply.verdict == "delivered"
+    outcome = "comes back" if good else f"does not come back: {reply.sentence}"
+    sentence = f"{forth.sentence}; its answer {outcome}"
+    if reply.fault is not None:
+        sentence = f"the packet arrives at {to}, but the reply is {reply.sentence}"
+    return TraceView(source=source.end, to=to, sentence=sentence, delivered=good, forth=forth, back=reply)
+
+
+def _served(hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, walk: Walk) -> TraceView:
+    """Return the result for a packet that the flows deliver to the DHCP and DNS service."""
+    served = is_served(packet.fields)
+    if not served:
+        sentence = f"dropped by the service of network {source.network}: it accepts only DHCP, DNS and ping"
+        forth = forth.model_copy(update={"verdict": "dropped", "sentence": sentence})
+    if not served or not packet.has_answer:
+        return TraceView(source=source.end, to=to, sentence=forth.sentence, delivered=served, forth=forth)
+    end = service_end(source.network)
+    bridge, port = walk.exits[end][0][:2]
+    service = Sender(
+        source.stored, end, bridge, port, entity=f"networks/{source.network}", inside=source.network
+    )
+    fields = packet.turned(source, "").fields | reply_addresses(
+        source.topology, source.network, packet.fields
+    )
+    reply, _ = _way(hosts, Packet(fields), service, source.end, _goal(service, source), walk)
+    return _with_reply(source, to, forth, reply)
+
+
+def _to_undeclared(forth: Way, source: Sender, address: str) -> Way:
+    """Say that the packet leaves the declared network, without claiming that its destination exists."""
+    exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
+    sentence = (
+        f"the packet of {source.end} leaves by {exits}; {address} is not resolved, "
+        "because the topology does not declare it"
+    )
+    return forth.model_copy(update={"sentence": sentence, "unresolved": (address,)})
 
 
 def _refuse_long(source: Sender, size: int) -> None:
@@ -136,12 +189,14 @@ def _way(
             return hosts.cross(source.stored, node)
         except HostDown as error:  # A flooded packet may still arrive by another branch.
             stopped_hosts.append(error)
-            return hosts.names
+            return hosts.names.without_bridge(node)
 
     remembered, translations = (of_answer(answered), answered.translations) if answered else ({}, ())
     walker = Walker(hosts.appctl, hosts.names, packet, remembered, told, cross, translations)
     walk = walker.from_port(source.bridge, source.port)
     judge = Judge(hosts.names, hosts.owners)
+    if not goal.end and not goal.anything:
+        goal, to = _address_goal(walk, source, goal, to)
     losses = Losses(hosts, source, walk, packet.size)
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
@@ -168,6 +223,21 @@ def _way(
         unresolved=tuple(dict.fromkeys(walk.unresolved)),
     )
     return way, walk
+
+
+def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -> tuple[Destination, str]:
+    """Return the goal of a packet for an address, and its description.
+
+    Besides the uplinks, the goal can be the network's service or an endpoint that is the next hop of a route.
+    """
+    if service_end(source.network) in walk.reached:
+        return Destination(frozenset(), anything=True), address
+    routed = any(step.table == ROUTE.id for step in walk.steps)
+    next_hops = walk.reached.keys() & source.topology.endpoints().keys() - {source.end}
+    flooded = any(step.table == FLOOD.id for step in walk.steps) and len(walk.reached) > 1
+    if routed and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
+        return Destination(frozenset(next_hops)), f"{address} through {' or '.join(sorted(next_hops))}"
+    return goal, address
 
 
 def _to_the_end(walk: Walk, decided: int | None) -> list[int]:

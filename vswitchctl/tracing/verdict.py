@@ -41,6 +41,7 @@ from vswitchctl.topology.routing import router_of
 from vswitchctl.tracing.entry import Sender
 from vswitchctl.tracing.losses import Loss, Losses
 from vswitchctl.tracing.packet import Packet
+from vswitchctl.tracing.port_security import refusal
 from vswitchctl.tracing.walk import Walk
 
 ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
@@ -117,8 +118,12 @@ class Judge:
         reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
         if reached:
             target = _spoken(reached) if goal.anything or goal.floating else to
-            target += f", which has {goal.floating}" if goal.floating else ""
-            return self._allowed(walk, walk.reached[min(reached)], f"{source.end} reaches {target}")
+            sentence = f"{_end_words(source.end)} reaches {target}"
+            if goal.floating and walk.unresolved:
+                sentence = f"{source.end} can reach {' or '.join(sorted(reached))}"
+            elif goal.floating:
+                sentence += f", which has {goal.floating}"
+            return self._allowed(walk, walk.reached[min(reached)], sentence)
         if source.end in walk.reached or (source.via and source.via in walk.reached):
             step = walk.reached.get(source.end, walk.reached.get(source.via, 0))
             if not goal.end:
@@ -132,7 +137,7 @@ class Judge:
                 return Decision("dropped", f"dropped on bridge {bridge}, which is not of vswitchctl", last)
             decision = self._ended(walk, last, packet, source)
             return decision._replace(sentence=prefix + decision.sentence)
-        others = ", ".join(sorted(walk.reached))
+        others = ", ".join(map(_end_words, sorted(walk.reached)))
         sentence = f"it goes to {others}, and not to {to}" if others else f"it does not reach {to}"
         return Decision("elsewhere", prefix + sentence, max(walk.reached.values(), default=0))
 
@@ -140,7 +145,7 @@ class Judge:
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination, losses: Losses
     ) -> Decision:
         """Return the verdict of the flows, unless a fault loses the packet before they decide."""
-        lost = {end: loss for end in walk.reached if (loss := losses.before_end(end))}
+        lost = {end: end_loss for end in walk.reached if (end_loss := losses.before_end(end))}
         arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
         decision = self.judge(arrived, packet, source, to, goal)
         if decision.verdict in ("delivered", "answered"):
@@ -181,17 +186,16 @@ class Judge:
 
     def _ended(self, walk: Walk, last: int, packet: Packet, source: Sender) -> Decision:
         step = walk.steps[last]
+        if last in walk.mirror_ports:
+            return Decision("dropped", _mirror_sentence(walk.mirror_ports[last], step.bridge), None)
         if step.table in POLICY:
             return self._by_policy(walk, last)
         if step.table == MTU.id:
             return self._too_large(walk, last, source)
         if step.table in (PORT_SECURITY.id, SOURCE_ADDRESS.id):
-            kind_of_address = "MAC" if step.table == PORT_SECURITY.id else "address"
-            line = self._line(source.owner)
+            sender, refused = refusal(step, packet.fields, source)
             return Decision(
-                "dropped",
-                f"dropped by port security: {source.end} may not send from this {kind_of_address}{line}",
-                last,
+                "dropped", f"dropped by port security: {sender.end} {refused}{self._line(sender.owner)}", last
             )
         place = f"in {table_word(step.table)} of {step.bridge}"
         cause = self.owner(step)
@@ -294,8 +298,20 @@ MOST_SPOKEN = 6
 """Ends of a flood that a sentence names."""
 
 
+def _mirror_sentence(port: str, bridge: str) -> str:
+    return (
+        f"dropped because port {port} of {bridge} is the output port of a mirror that vswitchctl did not "
+        "create, and Open vSwitch accepts no packets from such a port. Show the mirror: vswitchctl doctor"
+    )
+
+
+def _end_words(end: str) -> str:
+    network, is_service, _ = end.partition("::")
+    return f"the DHCP and DNS service of network {network}" if is_service else end
+
+
 def _spoken(ends: Set[str]) -> str:
-    names = sorted(ends)
+    names = [_end_words(end) for end in sorted(ends)]
     suffix = f" and {len(names) - MOST_SPOKEN} more" if len(names) > MOST_SPOKEN else ""
     return ", ".join(names[:MOST_SPOKEN]) + suffix
 

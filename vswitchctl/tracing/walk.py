@@ -52,6 +52,7 @@ class Walk:
 
     `exits` has all copies that were sent to each reached end. `crossings` is indexed by the first step on the
     other bridge. `unresolved` describes each address whose MAC address the switch has not learned yet.
+    `mirror_ports` names the output port of a mirror for each step at which such a port drops the packet.
     """
 
     steps: list[TraceStep] = field(default_factory=list)
@@ -66,6 +67,7 @@ class Walk:
     exits: dict[str, list[Exit]] = field(default_factory=dict)
     crossings: dict[int, Crossing] = field(default_factory=dict)
     unresolved: list[str] = field(default_factory=list)
+    mirror_ports: dict[int, str] = field(default_factory=dict)
 
     def way_to(self, step: int) -> list[int]:
         """The steps up to this one, in order."""

@@ -96,7 +96,8 @@ class Switches:
 
     def _ask(self, host: str, commands: Sequence[Command]) -> list[str | UserError]:
         if not host:
-            return self._commands.many(commands)
+            stopped = self._silent.get(self.names.host)
+            return self._commands.many(commands) if stopped is None else [stopped] * len(commands)
         if host not in self._silent:
             try:
                 return self._hosts.ask(host, commands)

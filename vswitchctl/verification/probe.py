@@ -11,7 +11,7 @@ import secrets
 import selectors
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from typing import Any, cast
@@ -59,16 +59,17 @@ def observe(
     topology: Topology,
     complete: Callable[[Observations], bool],
     *,
+    absent: Collection[str] = (),
     quiet: float = QUIET,
     timeout: float = TIMEOUT,
 ) -> Observations:
     """What all endpoints receive of each other. Takes `quiet` seconds where all has come, else `timeout`.
 
-    complete: whether all has come. The topology must be applied.
+    complete: whether all has come. The topology must be applied. The namespaces in `absent` are left out.
     Raises UserError where an endpoint's namespace or device is not there, or the caller is not root.
     """
     with ExitStack() as stack:
-        exchange = _Exchange(topology, stack)
+        exchange = _Exchange(topology, absent, stack)
         start = time.monotonic()
         while True:
             exchange.round(RETRY)
@@ -77,11 +78,11 @@ def observe(
                 return observations
 
 
-def _open_all(topology: Topology, stack: ExitStack) -> dict[str, socket.socket]:
+def _open_all(topology: Topology, absent: Collection[str], stack: ExitStack) -> dict[str, socket.socket]:
     """A socket for every endpoint of a namespace. Closed with the stack."""
     sockets = {}
     for name, node in topology.nodes.items():
-        if isinstance(node, Namespace) and node.interfaces:
+        if isinstance(node, Namespace) and node.interfaces and name not in absent:
             enter(name)
             for device in node.interfaces:
                 sockets[f"{name}:{device}"] = _open(f"{name}:{device}", device, stack)
@@ -107,10 +108,10 @@ def _open(end: str, device: str, stack: ExitStack) -> socket.socket:
 class _Exchange:
     """The frames of one run, which carry its nonce and the sender's name."""
 
-    def __init__(self, topology: Topology, stack: ExitStack) -> None:
+    def __init__(self, topology: Topology, absent: Collection[str], stack: ExitStack) -> None:
         with ThreadPoolExecutor(1) as thread:
             # A network namespace belongs to a thread, and this one ends here.
-            self._sockets = thread.submit(_open_all, topology, stack).result()
+            self._sockets = thread.submit(_open_all, topology, absent, stack).result()
         self._macs: dict[str, bytes] = {end: sock.getsockname()[4] for end, sock in self._sockets.items()}
         self._nonce = secrets.token_bytes(12)
         self.heard: set[Pair] = set()

@@ -14,7 +14,7 @@ import selectors
 import socket
 import struct
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -74,16 +74,20 @@ def probe_traffic(
     questions: Mapping[Ask, Iterable[str]],
     wanted: Mapping[Ask, Iterable[str]],
     *,
+    absent: Collection[str] = (),
     quiet: float = QUIET,
     timeout: float = TIMEOUT,
 ) -> Heard:
     """Ask all at once. Takes `quiet` seconds where all that is wanted answers, else `timeout`.
 
+    The namespaces in `absent` are on other hosts. An echo reply from the address of such a target counts
+    as its answer.
+
     Raises UserError where a namespace or device is not there, or the caller is not root.
     """
     _raise_limit()
     with ExitStack() as stack:
-        exchange = _Exchange(topology, questions, stack)
+        exchange = _Exchange(topology, questions, absent, stack)
         start = time.monotonic()
         while True:
             exchange.round(RETRY)
@@ -111,13 +115,22 @@ def _raise_limit() -> None:
 class _Exchange:
     """The sockets of one run, and what came in by them."""
 
-    def __init__(self, topology: Topology, questions: Mapping[Ask, Iterable[str]], stack: ExitStack) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        questions: Mapping[Ask, Iterable[str]],
+        absent: Collection[str],
+        stack: ExitStack,
+    ) -> None:
         self.heard = Heard()
         self._asks = list(questions)
         self._nonce = secrets.token_bytes(8)
         self._ident = secrets.randbelow(1 << 16)
         self._source_ports = source_ports(topology)
         self._pinged: dict[int, set[str]] = {}
+        self._absent_targets = [
+            {end for end in ends if split_end(end)[0] in absent} for ends in questions.values()
+        ]
         self._replied: set[int] = set()
         self._senders: dict[tuple[str, int, int], socket.socket] = {}
         self._connects: dict[int, socket.socket] = {}
@@ -128,8 +141,10 @@ class _Exchange:
         targets = {end for ends in questions.values() for end in ends}
         for end in endpoints:
             node = split_end(end)[0]
-            if isinstance(topology.nodes[node], Namespace) and (
-                end in targets or any(ask.source == end for ask in self._asks)
+            if (
+                isinstance(topology.nodes[node], Namespace)
+                and node not in absent
+                and (end in targets or any(ask.source == end for ask in self._asks))
             ):
                 by_node.setdefault(node, []).append(end)
         ports: list[tuple[Family, int, int]] = sorted(
@@ -276,7 +291,7 @@ class _Exchange:
             elif message[0] == ECHO_REPLY[version] and self._asks[parsed[0]].source == end:
                 self._replied.add(parsed[0])
             if parsed[0] in self._replied:
-                for name in self._pinged.get(parsed[0], ()):
+                for name in self._pinged.get(parsed[0]) or self._absent_targets[parsed[0]]:
                     self._note(parsed[0], name)
 
     def _note(self, number: int, name: str) -> None:

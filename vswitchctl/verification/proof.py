@@ -118,6 +118,8 @@ class VerifyService:
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, implied, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
+        # A mirror copies packets to its output port without asking the flows.
+        exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
         view = VerifyView(
             topology=stored.topology.name,
             generation=stored.generation,
@@ -126,12 +128,13 @@ class VerifyService:
             groups=groups,
             cells=cells,
             differences=(*expectation_views(stored, implied, set(sources), set(targets)), *proof.differences),
-            isolation=proof.isolation.views(exposed=sum(view.status == "open" for view in site.views)),
+            isolation=proof.isolation.views(exposed),
             proof=proof.view(sample),
             outside=tuple(outside_view(stored, way) for way in proof.outside),
             protections=site.summary,
             assumptions=(*assumptions(stored.topology, site.views), *site.unread),
             blocked=proof.blocked.views(),
+            mirror_ports=tuple(sorted(proof.mirror_ports)),
             unresolved=tuple(sorted(proof.unresolved)),
         )
         yield VerifyProgress(done=proof.done, total=proof.done, result=view)
@@ -158,6 +161,7 @@ class _Proof:
         self.isolation = Isolation(stored, implied, self._judge)
         self.blocked = BlockedPairs()
         self.unresolved: set[str] = set()
+        self.mirror_ports: set[str] = set()
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
         todo = [self._counted(question.source, self._ask_pair(question)) for question in sample.questions]
@@ -362,6 +366,7 @@ class _Proof:
         walker = Walker(_nothing_known, self._switches.names, packet, remembered, cross=cross)
         walk = yield from walker.asking(source.bridge, source.port)
         self.unresolved.update(walk.unresolved)
+        self.mirror_ports.update(walk.mirror_ports.values())
         if source.is_end:
             self.isolation.note(source.end, to, packet, walk)
         if beyond:
@@ -373,9 +378,10 @@ class _Proof:
         source, to = implied.endpoints[question.source], implied.endpoints[question.to]
         verdict = implied.verdicts(question.source, question.to)[question.traffic]
         strange = self._stranger(outcome)
+        by_mirror = not outcome.delivered and outcome.walk.mirror_ports
         sentence = outcome.said.sentence
         decided = outcome.said.decided if strange is None else strange
-        if decided is None and outcome.walk.steps:
+        if decided is None and outcome.walk.steps and not by_mirror:
             decided = len(outcome.walk.steps) - 1
         hop = None if decided is None else self._judge.hop(outcome.walk.steps[decided])
         if strange is not None and hop is not None:

@@ -1,0 +1,117 @@
+"""trace, trace --live and verify on a site of three hosts, also while one host does not work."""
+
+import json
+import time
+from contextlib import contextmanager
+
+import pytest
+
+from tests.support.daemon.stack import until
+from tests.support.lab.labs import Lab
+from tests.support.paths import TOPOLOGIES
+from vswitchctl.time_scale import scaled
+
+FAILURE_TIMEOUT = scaled(15.0)
+"""A command must fail sooner than a request to a frozen ovs-vswitchd would time out, which is 30 seconds."""
+
+
+@pytest.fixture(scope="module")
+def site():
+    lab = Lab(TOPOLOGIES / "site.yaml")
+    try:
+        lab.up()
+        until(lambda: pings(lab, "10.2.0.13"), "web-1 reaches db-3")
+        yield lab
+    finally:
+        lab.down()
+
+
+def pings(lab, address):
+    return lab.succeeds("hv1", "ip", "netns", "exec", "web-1", "ping", "-c", "1", "-W", "1", address)
+
+
+def fails_quickly(lab, host, *arguments):
+    began = time.monotonic()
+    done = lab.on(host, "vswitchctl", *arguments)
+    assert done.returncode == 1, done
+    assert time.monotonic() - began < FAILURE_TIMEOUT, done
+    return done
+
+
+@contextmanager
+def frozen_switch(lab, host):
+    pid = lab.run(host, "pidof", "ovs-vswitchd").strip()
+    lab.run(host, "sh", "-c", f"kill -STOP {pid}")
+    try:
+        yield
+    finally:
+        lab.run(host, "sh", "-c", f"kill -CONT {pid}")
+        until(lambda: lab.succeeds("hv1", "vswitchctl", "trace", "web-1", "db-3"), "the switch works again")
+
+
+@pytest.mark.parametrize("source", [("db-3",), ()], ids=["of an endpoint", "of all endpoints"])
+def test_a_live_trace_shows_the_drops_of_another_host(site, source):
+    inside = "ip", "netns", "exec", "db-3"
+    site.run("hv3", *inside, "ip", "address", "replace", "10.2.0.66/32", "dev", "eth0")
+    ping = "ping", "-q", "-i", "0.2", "-c", "300", "-I", "10.2.0.66", "10.2.0.77"
+    with site.process("hv3", *inside, *ping) as sender:
+        try:
+            options = "--packet", "arp,arp_spa=10.2.0.66", "--count", "1", "--timeout", "50", "--json"
+            done = site.on("hv1", "vswitchctl", "trace", "--live", *source, *options)
+        finally:
+            sender.terminate()
+    site.run("hv3", *inside, "ip", "address", "delete", "10.2.0.66/32", "dev", "eth0")
+    assert done.returncode == 2, done
+    drop = json.loads(done.stdout)
+    assert (drop["host"], drop["entered"]) == ("hv3", "db-3:eth0")
+
+
+def test_a_live_trace_of_an_unknown_endpoint_is_an_error(site):
+    assert "no end 'db-9'" in fails_quickly(site, "hv1", "trace", "--live", "db-9").stderr
+
+
+def test_a_probe_sends_packets_from_the_namespaces_of_its_host(site):
+    probe = json.loads(site.run("hv1", "vswitchctl", "verify", "site", "--probe", "--json"))["probe"]
+    assert probe["answered"] >= 7, "web-1 pings three endpoints by IPv4 and IPv6, and lab-1 pings one"
+    assert "run the command on host hv2 or hv3" in probe["unasked"][-1]
+
+
+@pytest.mark.parametrize("asked_host", ["hv1", "hv3"])
+def test_a_frozen_switch_fails_only_the_paths_through_it(site, asked_host):
+    with frozen_switch(site, "hv3"):
+        cause = "ovs-vswitchd is stopped on host hv3"
+        assert cause in fails_quickly(site, asked_host, "trace", "web-1", "db-3").stderr
+        view = json.loads(fails_quickly(site, asked_host, "verify", "site", "--json").stdout)
+        (blocked,) = view["blocked"]
+        assert cause in blocked["fault"]["reason"]
+        assert len(blocked["pairs"]) == 10 and all("-3:" in "".join(pair) for pair in blocked["pairs"])
+        site.run(asked_host, "vswitchctl", "trace", "web-1", "db-2")
+        site.run(asked_host, "vswitchctl", "verify", "site", "--from", "web-1", "--to", "db-2")
+
+
+def test_an_uplink_without_carrier_stops_the_trace_in_both_directions(site):
+    site.ok("fail", "uplink", "hv3")
+    try:
+        until(lambda: not site.succeeds("hv1", "vswitchctl", "trace", "web-1", "db-3"), "the trace fails")
+        assert not pings(site, "10.2.0.13")
+        for pair in (("web-1", "db-3"), ("db-3", "web-1")):
+            view = json.loads(fails_quickly(site, "hv1", "trace", *pair, "--json").stdout)
+            assert (view["forth"]["fault"]["kind"], view["forth"]["fault"]["host"]) == ("uplink", "hv3")
+            assert "reaches" not in view["sentence"] and view["forth"]["reached"] == []
+            assert {hop["bridge"] for hop in view["forth"]["hops"]} == {f"br-hv{pair[0][-1]}"}
+        view = json.loads(fails_quickly(site, "hv1", "verify", "site", "--json").stdout)
+        (blocked,) = view["blocked"]
+        assert len(blocked["pairs"]) == 8 and view["differences"] == []
+        site.run("hv1", "vswitchctl", "trace", "web-3", "db-3")
+    finally:
+        site.ok("heal")
+    until(lambda: site.succeeds("hv1", "vswitchctl", "verify", "site"), "the uplink works again")
+
+
+def test_a_host_that_is_off_fails_only_the_paths_through_it(site):
+    site.ok("fail", "host", "hv3")
+    assert "host 'hv3' does not answer" in fails_quickly(site, "hv1", "trace", "web-1", "db-3").stderr
+    site.run("hv1", "vswitchctl", "trace", "web-1", "db-2")
+    done = site.on("hv1", "vswitchctl", "verify", "site", "--probe")
+    assert done.returncode == 1 and "This blocks 10 pairs" in done.stderr, done
+    assert "web-1:eth0 → db-3:eth0, icmp (IPv4)" in done.stderr and "no endpoint answers" in done.stderr

@@ -1,0 +1,155 @@
+"""Which blockages lose a packet on a path that is routed and translated on hv1, and leaves by hv2."""
+
+from __future__ import annotations
+
+from io import BytesIO
+
+import pytest
+
+from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.flows.names import HostNames
+from vswitchctl.model.health import Blockage, Health, HealthView
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.nat import FLOATING_RULE, SOURCE_RULE
+from vswitchctl.model.state import Owner, PortKey
+from vswitchctl.model.topology import Topology
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
+from vswitchctl.pipeline.tables import NAT_OUT, OUTPUT, ROUTE
+from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.tracing.entry import Sender
+from vswitchctl.tracing.hosts import Hosts
+from vswitchctl.tracing.losses import Losses
+from vswitchctl.tracing.site_faults import HostDown, SiteFaults
+from vswitchctl.tracing.translation import Translation
+from vswitchctl.tracing.walk import Crossing, Exit, Walk
+
+TOPOLOGY = Topology.model_validate(
+    {
+        "name": "t",
+        "tenants": {"red": {}},
+        "networks": {"web": {"tenant": "red"}, "wan": {"tenant": "red"}},
+        "routers": {
+            "edge": {"tenant": "red", "networks": ["web"], "routes": [{"to": "default", "via": "192.0.2.1"}]}
+        },
+        "nodes": {"a": {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "web"}}}},
+    }
+)
+STORED = Stored(TOPOLOGY, 1, {"web": 1, "wan": 2})
+ROUTER = Owner("t", "routers/edge")
+PORTS = {
+    PortKey("br-1", "a0"): 1,
+    PortKey("br-1", "to-2"): 2,
+    PortKey("br-2", "to-1"): 1,
+    PortKey("br-2", "eno1"): 2,
+    PortKey("br-2", "eno2"): 3,
+}
+
+
+class Peer:
+    """The daemon of hv2, which replies with its faults or fails with an error."""
+
+    def __init__(self, reply):
+        self.reply, self.requests = reply, 0
+
+    def ask(self, host, question):
+        self.requests += 1
+        if isinstance(self.reply, Exception):
+            raise self.reply
+        return Reply(BytesIO("\n".join(view.model_dump_json() for view in self.reply).encode()), None)
+
+
+class TwoHosts(Hosts):
+    def host_of(self, bridge):
+        return "hv2" if bridge == "br-2" else ""
+
+
+def routed_walk(nat_rule=SOURCE_RULE, is_new=True):
+    steps = [
+        TraceStep("br-1", ROUTE.id, "", 100, cookie(ROUTER, 1), ()),
+        TraceStep("br-1", NAT_OUT.id, "", 100, cookie(ROUTER, nat_rule), ()),
+        TraceStep("br-1", OUTPUT.id, "", 100, 0, ()),
+        TraceStep("br-2", OUTPUT.id, "", 100, 0, ()),
+    ]
+    walk = Walk(steps, [-1, 0, 1, 2], translations=[Translation(1, "src", ("", ""), ("", ""), 1, is_new)])
+    walk.crossings[3] = Crossing(Exit("br-1", 2, 2, 2, "203.0.113.1"), "br-2", 1)
+    walk.arrive("up", Exit("br-2", 2, 3, 2, "203.0.113.1"), {})
+    return walk
+
+
+def place_of_loss(host, blockage, walk=None, size=0):
+    fault = HealthView(
+        topology="t", kind="uplink", name="x", health=Health.DOWN, reason="it is down", blocks=(blockage,)
+    )
+    faults = SiteFaults("hv1", lambda _: [fault] * (host == "hv1"), Peer([fault] * (host == "hv2")))
+    faults.read_all(["hv1", "hv2"])
+    names = HostNames({"t": STORED}, {}, {}, PORTS, "hv1")
+    hosts = TwoHosts(names, {cookie(ROUTER): ROUTER}, str, None, dict, faults)
+    loss = Losses(hosts, Sender(STORED, "a:eth0", "br-1", 1), walk or routed_walk(), size).before_end("up")
+    return loss and loss.place
+
+
+@pytest.mark.parametrize(
+    ("host", "blockage", "place"),
+    [
+        ("hv1", Blockage(bridge="br-1", port="a0"), "at port a0 of br-1"),
+        ("hv1", Blockage(bridge="br-1", port="to-2"), "at port to-2 of br-1"),
+        ("hv2", Blockage(bridge="br-2", port="to-1"), "at port to-1 of br-2"),
+        ("hv2", Blockage(bridge="br-2", port="eno2"), None),
+        ("hv2", Blockage(bridge="br-2", port="eno1", network="wan"), "at port eno1 of br-2"),
+        ("hv2", Blockage(bridge="br-2", port="eno1", network="web"), None),
+        ("hv1", Blockage(bridge="br-1", port="to-2", peer="hv2"), "at port to-2 of br-1"),
+        ("hv2", Blockage(bridge="br-2", port="to-1", peer="hv1"), "at port to-1 of br-2"),
+        ("hv1", Blockage(bridge="br-1", port="to-2", peer="hv3"), None),
+        ("hv2", Blockage(network="wan", next_hop="192.0.2.1"), "on the way to next hop 192.0.2.1"),
+        ("hv2", Blockage(network="wan", next_hop="192.0.2.9"), None),
+        ("hv1", Blockage(network="wan", next_hop="192.0.2.1"), None),
+        ("hv1", Blockage(nat_router="edge"), "in the source NAT of router edge"),
+        ("hv1", Blockage(nat_router="other"), None),
+    ],
+)
+def test_a_packet_is_lost_if_it_matches_every_field(host, blockage, place):
+    assert place_of_loss(host, blockage) == place
+
+
+def test_only_larger_packets_are_lost_in_a_narrow_tunnel():
+    blockage = Blockage(bridge="br-1", port="to-2", larger_than=1400)
+    lost = [bool(place_of_loss("hv1", blockage, size=size)) for size in (0, 1400, 1401)]
+    assert lost == [False, False, True]
+
+
+def test_a_full_nat_pool_spares_floating_ips_and_open_connections():
+    blockage = Blockage(nat_router="edge")
+    assert place_of_loss("hv1", blockage, routed_walk(nat_rule=FLOATING_RULE + 1)) is None
+    assert place_of_loss("hv1", blockage, routed_walk(is_new=False)) is None
+
+
+def test_a_packet_arrives_if_one_copy_does():
+    walk = routed_walk()
+    walk.arrive("up", Exit("br-2", 3, 3, 2, "203.0.113.1"), {})
+    assert place_of_loss("hv2", Blockage(bridge="br-2", port="eno1"), walk) is None
+
+
+def test_an_older_release_has_no_known_faults():
+    faults = SiteFaults("hv1", peers=Peer(NotFound("no such route")))
+    faults.require_running("hv2")
+    assert not faults.blocks_packets
+
+
+def test_a_silent_host_is_asked_once():
+    peer = Peer(Unreachable("host 'hv2' does not answer"))
+    faults = SiteFaults("hv1", peers=peer)
+    for _ in range(2):
+        with pytest.raises(HostDown, match="host 'hv2' does not answer"):
+            faults.require_running("hv2")
+    assert peer.requests == 1
+
+
+def test_a_register_is_read_from_the_last_flow_that_wrote_or_matched_it():
+    steps = [
+        TraceStep("br", 0, "", 1, 0, ("load:0x1->reg0[0..15]", "set_field:0x7->reg1")),
+        TraceStep("br", 1, "reg0=0x2/0xffff,reg10=0x9", 1, 0, ("load:0x5->reg0[16..31]",)),
+    ]
+    walk = Walk(steps, [-1, 0])
+    assert [walk.register(NETWORK, 0), walk.register(NETWORK, 1), walk.register(OUT_PORT, 1)] == [1, 2, 7]

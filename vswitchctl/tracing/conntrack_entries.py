@@ -1,0 +1,37 @@
+"""Find the connection of a traced packet in the output of dpctl/dump-conntrack. Pure."""
+
+from __future__ import annotations
+
+import re
+
+from vswitchctl.model.conntrack import CARRIED, RENEWED
+
+NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|trk"
+RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"
+
+Connection = tuple[str, str, str, str, str]
+"""Protocol number, addresses and ports of its first packet; of ICMP type and code."""
+
+_TUPLE = re.compile(
+    r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"
+)
+ICMP_PROTOCOLS = {"1": "icmp", "58": "icmpv6"}
+_WORDS = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
+
+
+def of_connection(line: str, connection: Connection) -> tuple[str, int] | None:
+    """(state, mark) where a line of dpctl/dump-conntrack is of the packet's connection.
+
+    An entry transferred from another switch is taken as its first packet will renew it.
+    For echo requests, any between the two hosts matches: a traced packet has no ICMP id.
+    """
+    protocol, *ends = connection
+    if not line.startswith(f"{_WORDS.get(protocol)},"):
+        return None
+    for side, *match in _TUPLE.findall(line):
+        if [text for text in match if text] == ends:
+            marked = re.search(r",mark=(\d+)", line)
+            mark = int(marked[1]) if marked else 0
+            opened = (side == "orig") != bool(mark & CARRIED)
+            return (ESTABLISHED if opened else REPLY), mark & ~(CARRIED | RENEWED)
+    return None

@@ -1,0 +1,95 @@
+"""Explain why port security dropped a packet. Pure.
+
+The reason cannot be derived from the table alone. Table port_security checks the MAC addresses, but
+also the IP address in ARP and in neighbour advertisements (openflow_apps/port_security.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from vswitchctl.flows.packet_fields import Headers, compatible, known_of
+from vswitchctl.pipeline.tables import PORT_SECURITY
+from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.tracing.entry import Sender
+
+_DHCP_SERVER = "may not act as a DHCP server without 'dhcp_server: true'"
+_ROUTER = "may not send router advertisements or redirects without 'router: true'"
+_GUARDS = {
+    **dict.fromkeys(("tp_src=67", "tp_dst=68", "tp_src=547", "tp_dst=546"), _DHCP_SERVER),
+    **dict.fromkeys(("icmp_type=134", "icmp_type=137"), _ROUTER),
+    "dl_dst=01:80:c2:00:00:00": "may not send spanning tree BPDUs",
+    "nd_target=::": "may not send a neighbour solicitation without a target address",
+}
+"""The reason for each flow that drops a kind of packet from any address, by a part of its match."""
+
+_INNER_MACS = {"arp_sha": "ARP", "nd_sll": "neighbour discovery", "nd_tll": "neighbour discovery"}
+_CLAIMED_ADDRESSES = {"arp_spa": "ARP", "nd_target": "a neighbour advertisement"}
+
+
+def refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, str]:
+    """Return the interface that sent the packet, and a predicate that says what it may not do."""
+    vlan_interface = f"{source.end}.{fields.get('dl_vlan')}"
+    if source.is_end and source.topology.interface(vlan_interface) is not None:
+        source = replace(source, end=vlan_interface)
+    if step.table != PORT_SECURITY.id:
+        field = "nw_src" if "nw_src" in fields else "ipv6_src"
+        return source, _wrong_address("send from", field, fields, source)
+    guard = next((_GUARDS[part] for part in step.match.split(",") if part in _GUARDS), None)
+    return source, guard or _wrong_mac_or_claim(fields, source)
+
+
+def _wrong_mac_or_claim(fields: Headers, source: Sender) -> str:
+    macs = _allowed_macs(source)
+    if _is_none_of("dl_src", fields, macs):
+        return f"may not send from MAC address {fields['dl_src']}{_alternatives(macs)}"
+    for field, protocol in _INNER_MACS.items():
+        if _is_none_of(field, fields, [mac for mac in macs if not _is_none_of("dl_src", fields, [mac])]):
+            return f"may not use MAC address {fields[field]} in {protocol}{_alternatives(macs)}"
+    for field, protocol in _CLAIMED_ADDRESSES.items():
+        if field in fields:
+            return _wrong_address("claim", field, fields, source, f" in {protocol}")
+    return "may not send from these addresses"
+
+
+def _wrong_address(verb: str, field: str, fields: Headers, source: Sender, place: str = "") -> str:
+    if field not in fields:  # The kernel's datapath reports only the fields that the flows examined.
+        return f"may not {verb} this IP address"
+    version = 6 if ":" in fields[field] else 4
+    allowed = _allowed_addresses(source, version, fields)
+    alternatives = _alternatives(allowed) or (f"; it has no IPv{version} address" if source.is_end else "")
+    return f"may not {verb} IP address {fields[field]}{place}{alternatives}"
+
+
+def _allowed_macs(source: Sender) -> list[str]:
+    interface = source.topology.interface(source.end) if source.is_end else None
+    if interface is None:
+        return []
+    return list(dict.fromkeys([source.mac, *(pair.mac for pair in interface.allowed if pair.mac)]))
+
+
+def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[str]:
+    """Return the addresses that the interface may use together with the packet's source MAC address."""
+    interface = source.topology.interface(source.end) if source.is_end else None
+    if interface is None:
+        return []
+    pairs = [(source.mac, None), *((pair.mac or source.mac, pair.ip) for pair in interface.allowed)]
+    addresses = (
+        address
+        for mac, allowed in pairs
+        if not _is_none_of("dl_src", fields, [mac])
+        for address in ([allowed] if allowed else source.addresses(version))
+    )
+    return [address for address in dict.fromkeys(addresses) if (":" in address) == (version == 6)]
+
+
+def _is_none_of(field: str, fields: Headers, macs: Sequence[str]) -> bool:
+    """Check that the packet has this field, and that its value, which may be masked, is none of the MACs."""
+    return field in fields and not any(
+        compatible(known_of({"dl_src": fields[field]}), known_of({"dl_src": mac})) for mac in macs
+    )
+
+
+def _alternatives(addresses: Sequence[str]) -> str:
+    return f"; it may use {' or '.join(addresses)}" if addresses else ""

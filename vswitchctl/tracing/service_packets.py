@@ -1,0 +1,76 @@
+"""Build the requests to a network's DHCP and DNS service, and the replies of the service. Pure."""
+
+from __future__ import annotations
+
+from ipaddress import IPv6Address, ip_address
+from typing import Final
+
+from vswitchctl.flows.packet_fields import Headers
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.trace import TraceRequest
+from vswitchctl.topology.dhcp import interface_identifier, service_addresses
+
+DNS_PORT: Final = "53"
+
+DHCP_CLIENT_PORTS: Final = {67: 68, 547: 546}
+"""The port of the client for each port of a DHCP server (RFC 2131 section 4.1, RFC 8415 section 7.2)."""
+
+ALL_DHCP_SERVERS: Final = {67: "255.255.255.255", 547: "ff02::1:2"}
+"""The address to which a client sends its first request (RFC 2131 section 4.1, RFC 8415 section 7.1)."""
+
+
+def link_local_address(mac: str) -> str:
+    """Return the IPv6 link-local address that is derived from a MAC address."""
+    return str(IPv6Address(0xFE80 << 112 | interface_identifier(mac)))
+
+
+def addresses_of_service(topology: Topology, network: str) -> list[str]:
+    """Return the addresses of a network's service. The list is empty if the network has no service."""
+    served = service_addresses(topology, network) if network in topology.networks else ()
+    addresses = [str(service.address) for service in served]
+    if any(service.address.version == 6 for service in served):
+        addresses.append(link_local_address(topology.service_mac(network)))
+    return addresses
+
+
+def as_dhcp_request(request: TraceRequest, headers: Headers, mac: str) -> tuple[TraceRequest, Headers]:
+    """Complete a packet for the port of a DHCP server with the values that a DHCP client would use.
+
+    `mac` is the MAC address of the client. Any other packet is returned unchanged.
+    """
+    port = int(headers.get("udp_dst") or request.port or 0)
+    if port not in DHCP_CLIENT_PORTS or not (request.protocol == "udp" or "udp_dst" in headers):
+        return request, headers
+    changes: dict[str, object] = {}
+    if request.source_port == TraceRequest.model_fields["source_port"].default:
+        changes["source_port"] = DHCP_CLIENT_PORTS[port]
+    if request.to is None and not headers.keys() & {"nw_dst", "ipv6_dst"}:
+        changes["to"] = ALL_DHCP_SERVERS[port]
+    request = request.model_copy(update=changes)
+    if request.to == ALL_DHCP_SERVERS[port]:
+        sender = {"nw_src": "0.0.0.0"} if port == 67 else {"ipv6_src": link_local_address(mac)}  # noqa: S104
+        headers = sender | headers
+    return request, headers
+
+
+def is_served(fields: Headers) -> bool:
+    """Check that the filter in front of the service accepts a packet (docs/design/dhcp.md, "Protection")."""
+    return (
+        fields.get("udp_dst") in (DNS_PORT, *map(str, DHCP_CLIENT_PORTS))
+        or fields.get("tcp_dst") == DNS_PORT
+        or not fields.keys().isdisjoint({"icmp", "icmp6", "arp"})
+    )
+
+
+def reply_addresses(topology: Topology, network: str, request: Headers) -> Headers:
+    """Return the MAC and IP addresses with which the service replies to a request."""
+    prefix, version = ("ipv6", 6) if "ipv6_dst" in request else ("nw", 4)
+    own = [text for text in addresses_of_service(topology, network) if ip_address(text).version == version]
+    requested, client = request[f"{prefix}_dst"], request[f"{prefix}_src"]
+    default = own[-1] if ip_address(client).is_link_local else own[0]
+    return {
+        "dl_src": topology.service_mac(network),
+        "dl_dst": request["dl_src"],
+        f"{prefix}_src": requested if requested in own else default,
+        f"{prefix}_dst": ALL_DHCP_SERVERS[67] if ip_address(client).is_unspecified else client,
+    }
