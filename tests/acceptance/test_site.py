@@ -17,14 +17,16 @@ from tests.support.documents import block
 from tests.support.installed.checkout import RELEASES
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
-from tests.support.installed.hypervisors import configure_nic
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
 from tests.support.installed.site import (
+    BLOCKED_TIMEOUT,
     DATABASE_ADDRESS,
     ECHO_PORT,
     FLOATING_IP,
+    HTTP_PORT,
     INTERNET_SERVER,
     NAT_ADDRESS,
+    VLANS,
     WAN_GATEWAY,
     WEB1_MAC,
     Site,
@@ -77,8 +79,7 @@ def let_libvirt_listen(site: Site) -> None:
 
 
 def apply_the_file(site: Site) -> None:
-    # Workaround: vswitchctl does not set the device of an uplink up.
-    site.on_each_hypervisor(lambda host: configure_nic(host, TRUNK_NIC))
+    """Nothing but vswitchctl sets the trunk's device up, now and after a reboot."""
     site.hv2.upload(Path(__file__).with_name("shop.yaml"), "/root/shop.yaml")
     site.hv2.run("vswitchctl apply /root/shop.yaml --yes")
     until(lambda: site.rack.gets_arp_reply("outside", WAN_GATEWAY), "the gateway replies on its VLAN")
@@ -120,6 +121,35 @@ def reach_the_outside(site: Site) -> None:
 def reach_the_vm_from_outside(site: Site) -> None:
     """The ACL opens the web server to the database's network, and only the echo service to the outside."""
     assert_only_echo_is_allowed(site.outside, FLOATING_IP)
+
+
+def assert_the_database_is_cut_off(site: Site) -> None:
+    with pytest.raises(OSError):
+        connect(site.database, site.leases[site.web1], HTTP_PORT, BLOCKED_TIMEOUT).close()
+    assert site.hv1.call("vswitchctl trace web1 pg --tcp 5432").returncode == 1
+
+
+def find_a_pulled_cable(site: Site) -> None:
+    """Follow docs/troubleshooting.md."""
+    site.wait_for_problems()
+    site.hv1.run("vswitchctl trace web1 pg --tcp 5432")
+    site.rack.set_carrier(site.hv3, False)
+    (problem,) = site.wait_for_problems("uplink")
+    assert problem["hosts"] == ["hv3"] and TRUNK_NIC in problem["reason"]
+    assert_the_database_is_cut_off(site)
+    site.rack.set_carrier(site.hv3, True)
+    site.wait_for_problems()
+    route_over_the_trunk(site)
+
+
+def find_a_missing_vlan(site: Site) -> None:
+    site.rack.set_vlans(site.hv3, (VLANS["web"], VLANS["wan"]))
+    (problem,) = site.wait_for_problems("vlan")
+    assert str(VLANS["db"]) in problem["reason"]
+    assert_the_database_is_cut_off(site)
+    site.rack.set_vlans(site.hv3, VLANS.values())
+    site.wait_for_problems()
+    route_over_the_trunk(site)
 
 
 def stay_away_from_the_host(site: Site) -> None:
@@ -185,6 +215,7 @@ def migrate_back_to_the_rebooted_host(site: Site) -> None:
 
 def run_the_doctor(site: Site) -> None:
     site.on_each_hypervisor(lambda host: host.run("vswitchctl doctor"))
+    site.on_each_hypervisor(lambda host: host.run("vswitchctl status"))
 
 
 def purge_the_package(site: Site) -> None:
@@ -221,6 +252,8 @@ STEPS = (
     route_over_the_trunk,
     reach_the_outside,
     reach_the_vm_from_outside,
+    find_a_pulled_cable,
+    find_a_missing_vlan,
     migrate_to_another_host,
     reboot_a_host,
     stay_away_from_the_host,

@@ -7,6 +7,7 @@ because not every kernel has 802.1Q devices.
 from __future__ import annotations
 
 import subprocess
+from collections.abc import Iterable
 from pathlib import Path
 
 from tests.support.installed.host import Host
@@ -42,6 +43,14 @@ class Rack:
             ovs-vsctl --if-exists del-port {trunk_port}
             ovs-vsctl add-port vlans {trunk_port} trunks={self._vlans}
         """)
+
+    def set_carrier(self, host: Host, carrier: bool) -> None:
+        """Plug in the cable of a host's trunk, or pull it."""
+        self._switch.run(f"ip link set {host.name}-trunk {'up' if carrier else 'down'}")
+
+    def set_vlans(self, host: Host, vlans: Iterable[int]) -> None:
+        """Let the trunk of a host carry only these VLANs."""
+        self._switch.run(f"ovs-vsctl set port {host.name}-trunk trunks={','.join(map(str, vlans))}")
 
     def add_server(self, name: str, vlan: int, *addresses: str) -> Path:
         """Connect a server to an access port, and return the path of its network namespace."""

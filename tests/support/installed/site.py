@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from tests.support.daemon.stack import until
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.hypervisors import configure_libvirt, configure_nic
@@ -73,6 +76,28 @@ class Site:
         """Return the IPv4 addresses that the node `pg` receives for a name from its DNS server."""
         reply = self.hv3.call(f"ip netns exec pg busybox nslookup -type=a {name} {DATABASE_GATEWAY}").stdout
         return re.findall(r"^Address: (\S+)$", reply, re.MULTILINE)
+
+    def problems(self) -> list[dict[str, Any]]:
+        """Return the problems that `status` reports on hv1."""
+        result = self.hv1.call("vswitchctl status --json")
+        problems: list[dict[str, Any]] = json.loads(result.stdout)["problems"]
+        assert result.returncode == (1 if problems else 0), result
+        return problems
+
+    def wait_for_problems(self, *kinds: str) -> list[dict[str, Any]]:
+        """Wait until `status` reports problems of exactly these kinds, and return them."""
+        problems: list[dict[str, Any]] = []
+
+        def has_the_problems() -> bool:
+            problems[:] = self.problems()
+            return tuple(problem["kind"] for problem in problems) == kinds
+
+        try:
+            until(has_the_problems, f"status reports the problems {kinds}")
+        except AssertionError as error:
+            error.add_note(f"status reports {problems}")
+            raise
+        return problems
 
     def on_each_hypervisor(self, action: Callable[[Host], object]) -> None:
         """Run an action on all hypervisors at the same time."""
