@@ -9,11 +9,9 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from vswitchctl import __version__
-from vswitchctl.drivers.dnsmasq.instance import service_problems
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.events import EventKind
 from vswitchctl.model.health import Health, HealthView, ReadHealth, is_switch_stopped
-from vswitchctl.model.state import parse_owner
 from vswitchctl.pipeline.tables import BY_ID
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Pass
@@ -62,6 +60,7 @@ class Collector:
         yield from self._topologies(last)
         yield _family(metric_families.HEALTH, _health_rows(health))
         yield from self._bridges(last, counts)
+        yield _family(metric_families.DHCP_UP, _service_rows(health))
         yield from self._counted(counts)
         yield from self._daemon()
         yield from self._events()
@@ -92,7 +91,6 @@ class Collector:
         ]
         yield _family(metric_families.SESSION_UP, sessions)
         yield _family(metric_families.BOND_MEMBER_UP, _members(last))
-        yield _family(metric_families.DHCP_UP, _services())
 
     def _counted(self, counts: Counts) -> Iterator[Metric]:
         names = self._counters.names() if counts else None
@@ -156,13 +154,12 @@ def _members(last: Pass) -> list[_Row]:
     ]
 
 
-def _services() -> list[_Row]:
-    """Of each network with `dhcp` and endpoints here, whether its services run."""
-    owners = ((parse_owner(text), why) for text, why in service_problems().items())
+def _service_rows(views: Iterable[HealthView]) -> list[_Row]:
+    """Return for each network with a DHCP service on this host whether that service replies."""
     return [
-        ((owner.topology, owner.entity.removeprefix("networks/")), float(not why))
-        for owner, why in owners
-        if owner is not None
+        ((view.topology, view.name), float(not view.is_fault))
+        for view in views
+        if view.kind == "dhcp" and view.name
     ]
 
 
