@@ -126,7 +126,7 @@ def reach_the_vm_from_outside(site: Site) -> None:
 def assert_the_database_is_cut_off(site: Site) -> None:
     with pytest.raises(OSError):
         connect(site.database, site.leases[site.web1], HTTP_PORT, BLOCKED_TIMEOUT).close()
-    assert site.hv1.call("vswitchctl trace web1 pg --tcp 5432").returncode == 1
+    assert site.hv1.call("vswitchctl trace web1 pg --tcp 5432").returncode == 2
 
 
 def find_a_pulled_cable(site: Site) -> None:

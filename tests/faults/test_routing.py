@@ -174,5 +174,7 @@ def test_a_trace_stops_at_a_dead_ipv6_next_hop(lab):
     try:
         until(lambda: not lab.succeeds(*trace), "the trace fails")
         assert "next hop fd00:1::254 in network web does not reply" in " ".join(lab.output(*trace).split())
+        warning = "warning: next hop fd00:1::254 in network web does not reply"
+        assert warning in lab.run("hv1", "vswitchctl", "verify", *TO_OUTSIDE.verify)
     finally:
         set_router("router6", "up")(lab)

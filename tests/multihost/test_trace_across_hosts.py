@@ -30,10 +30,10 @@ def pings(lab, address):
     return lab.succeeds("hv1", "ip", "netns", "exec", "web-1", "ping", "-c", "1", "-W", "1", address)
 
 
-def fails_quickly(lab, host, *arguments):
+def fails_quickly(lab, host, *arguments, code=1):
     began = time.monotonic()
     done = lab.on(host, "vswitchctl", *arguments)
-    assert done.returncode == 1, done
+    assert done.returncode == code, done
     assert time.monotonic() - began < FAILURE_TIMEOUT, done
     return done
 
@@ -95,7 +95,7 @@ def test_an_uplink_without_carrier_stops_the_trace_in_both_directions(site):
         until(lambda: not site.succeeds("hv1", "vswitchctl", "trace", "web-1", "db-3"), "the trace fails")
         assert not pings(site, "10.2.0.13")
         for pair in (("web-1", "db-3"), ("db-3", "web-1")):
-            view = json.loads(fails_quickly(site, "hv1", "trace", *pair, "--json").stdout)
+            view = json.loads(fails_quickly(site, "hv1", "trace", *pair, "--json", code=2).stdout)
             assert (view["forth"]["fault"]["kind"], view["forth"]["fault"]["host"]) == ("uplink", "hv3")
             assert "reaches" not in view["sentence"] and view["forth"]["reached"] == []
             assert {hop["bridge"] for hop in view["forth"]["hops"]} == {f"br-hv{pair[0][-1]}"}

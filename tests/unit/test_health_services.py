@@ -73,6 +73,11 @@ def test_addresses_that_the_vm_uses(addresses, health, words):
     assert words in verdict.problem
 
 
+@pytest.mark.parametrize(("addresses", "lost_version"), [((), 0), ((IPV4,), 6), ((IPV6,), 4)])
+def test_a_vm_with_one_working_ip_version_loses_only_the_other(addresses, lost_version):
+    assert judge_addresses(EXPECTED, dict.fromkeys(addresses, MAC)).ip_version == lost_version
+
+
 def test_another_mac_address_is_a_fault_only_with_port_security():
     senders = dict.fromkeys((IPV4, IPV6), OTHER_MAC)
     assert f"{OTHER_MAC} instead of {MAC}" in judge_addresses(EXPECTED, senders).problem

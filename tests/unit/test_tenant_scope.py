@@ -219,7 +219,7 @@ def test_a_trace_shows_only_faults_of_the_tenants_own_parts(
     view = traced(fault=fault, sentence=sentence).model_copy(update={"sentence": sentence})
     monkeypatch.setitem(api.service.trace_views, "shared/red1:eth0", view)
     answer = red.post("/trace", json={"source": "red1:eth0", "to": "red2:eth0"})
-    assert TraceView.model_validate_json(answer.text).has_fault
+    assert TraceView.model_validate_json(answer.text).forth.fault is not None
     assert ("eno9" in answer.text, "hv9" in answer.text) == (is_shown, is_shown)
 
 

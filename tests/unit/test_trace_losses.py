@@ -78,7 +78,7 @@ def routed_walk(nat_rule=SOURCE_RULE, is_new=True):
     return walk
 
 
-def place_of_loss(host, blockage, walk=None, size=0):
+def place_of_loss(host, blockage, walk=None, size=0, ip_version=4):
     fault = HealthView(
         topology="t", kind="uplink", name="x", health=Health.DOWN, reason="it is down", blocks=(blockage,)
     )
@@ -86,7 +86,8 @@ def place_of_loss(host, blockage, walk=None, size=0):
     faults.read_all(["hv1", "hv2"])
     names = HostNames({"t": STORED}, {}, {}, PORTS, "hv1")
     hosts = TwoHosts(names, {cookie(ROUTER): ROUTER}, str, None, dict, faults)
-    loss = Losses(hosts, Sender(STORED, "a:eth0", "br-1", 1), walk or routed_walk(), size).before_end("up")
+    sender = Sender(STORED, "a:eth0", "br-1", 1)
+    loss = Losses(hosts, sender, walk or routed_walk(), size, ip_version).before_end("up")
     return loss and loss.place
 
 
@@ -116,6 +117,12 @@ def test_a_packet_is_lost_if_it_matches_every_field(host, blockage, place):
 def test_only_larger_packets_are_lost_in_a_narrow_tunnel():
     blockage = Blockage(bridge="br-1", port="to-2", larger_than=1400)
     lost = [bool(place_of_loss("hv1", blockage, size=size)) for size in (0, 1400, 1401)]
+    assert lost == [False, False, True]
+
+
+def test_a_missing_address_loses_only_the_packets_of_its_ip_version():
+    blockage = Blockage(bridge="br-1", port="a0", ip_version=6)
+    lost = [bool(place_of_loss("hv1", blockage, ip_version=version)) for version in (0, 4, 6)]
     assert lost == [False, False, True]
 
 

@@ -8,7 +8,7 @@ import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import cell_of_lines, print_json, print_text, print_views
+from vswitchctl.cli.common.output import cell_of_lines, print_json, print_table, print_text
 from vswitchctl.errors import Unreachable
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def doctor(
     else:
         shown = [view for view in views if everything or view.level != "ok"]
         if shown:
-            print_views(COLUMNS, (_row(view) for view in shown), shown)
+            _print_findings(shown)
         print_text(_summary(views))
     if any(view.level == "error" for view in views):
         raise typer.Exit(1)
@@ -51,6 +51,16 @@ def _findings(ctx: typer.Context) -> tuple[FindingView, ...]:
         from vswitchctl.doctor.collect import diagnose_alone
 
         return diagnose_alone(context.settings(ctx), error.message)
+
+
+def _print_findings(views: list[FindingView]) -> None:
+    """Print a table. Each row begins with the level, also if a column for the host is needed."""
+    columns, rows = list(COLUMNS), [list(_row(view)) for view in views]
+    if len({view.host for view in views}) > 1:
+        columns.insert(1, "HOST")
+        for view, row in zip(views, rows, strict=True):
+            row.insert(1, view.host)
+    print_table(columns, rows)
 
 
 def _row(view: FindingView) -> tuple[RenderableType, ...]:

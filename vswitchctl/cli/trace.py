@@ -95,7 +95,7 @@ def trace(
     """Trace a packet and its reply through the switch: every flow on the way, and the one that decides.
 
     Exits with 2 where it does not arrive, or its answer does not; with --live, where something was dropped.
-    Exits with 1 if a fault, such as an uplink without carrier, loses the packet or its reply.
+    A packet also fails to arrive if a fault loses it, such as an uplink without a carrier.
     """
     from vswitchctl.model.trace import TraceRequest, TraceView
 
@@ -125,7 +125,7 @@ def trace(
             if way is not None and way.hops:
                 _print_way(title, way)
     if not view.delivered:
-        raise typer.Exit(1 if view.has_fault else BLOCKED)
+        raise typer.Exit(BLOCKED)
 
 
 def _asked(

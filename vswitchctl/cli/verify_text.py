@@ -50,6 +50,8 @@ def print_view(view: VerifyView) -> None:
         print_text(line)
     for line in view.proof.unproven:
         print_text(f"not proven: {line}")
+    for fault in view.other_faults[:MOST_LINES]:
+        print_text(f"warning: {fault.reason}. This fault blocks none of the verified pairs.")
     for address in view.unresolved:
         print_text(f"note: {address} is not resolved yet")
     for assumption in view.assumptions:

@@ -60,6 +60,7 @@ class Blockage(View):
     port: str = Field("", description="Frames that enter or leave the bridge by this port are lost.")
     network: str = Field("", description="Only frames of this network are lost.")
     peer: str = Field("", description="Only frames that are exchanged with this other host are lost.")
+    ip_version: int = Field(0, description="Only packets of this IP version are lost.")
     larger_than: int = Field(0, description="Only IP packets with more bytes than this are lost.")
     next_hop: str = Field("", description="Packets that a router forwards to this IP address are lost.")
     nat_router: str = Field("", description="New connections through the source NAT of this router are lost.")

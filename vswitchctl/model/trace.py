@@ -103,11 +103,6 @@ class TraceView(View):
     forth: Way
     back: Way | None = None
 
-    @property
-    def has_fault(self) -> bool:
-        """Return whether a fault loses the packet or its reply."""
-        return any(way is not None and way.fault is not None for way in (self.forth, self.back))
-
 
 _BRIDGE, _FLOW = r"[^\s-]\S*", r"[a-z]\w*[=,]\S+"
 

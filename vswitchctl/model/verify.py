@@ -167,6 +167,9 @@ class VerifyView(View):
     protections: ProtectionsView = ProtectionsView()
     assumptions: tuple[AssumptionView, ...] = ()
     blocked: tuple[BlockedView, ...] = Field((), description="The faults that block intended traffic.")
+    other_faults: tuple[FaultView, ...] = Field(
+        (), description="The faults that lose packets of the topology, but block none of the verified pairs."
+    )
     mirror_ports: tuple[str, ...] = Field(
         (),
         description="Ports of the topology that are the output of a foreign mirror.",

@@ -41,9 +41,13 @@ def fault_view(fault: HealthView) -> FaultView:
 
 
 class Losses:
-    """Finds the losses of one packet. `size` is the length of the IP packet, or 0 for a short packet."""
+    """Finds the losses of one packet.
 
-    def __init__(self, hosts: Hosts, source: Sender, walk: Walk, size: int) -> None:
+    `size` is the length of the IP packet, or 0 for a short packet. `ip_version` is 0 for any other frame.
+    """
+
+    def __init__(self, hosts: Hosts, source: Sender, walk: Walk, size: int, ip_version: int = 0) -> None:
+        self._ip_version = ip_version
         self._hosts = hosts
         self._source = source
         self._walk = walk
@@ -125,6 +129,7 @@ class Losses:
                 (blockage.port or fault.topology in ("", self._source.topology.name))
                 and blockage.network in ("", network)
                 and blockage.peer in ("", peer)
+                and blockage.ip_version in (0, self._ip_version)
                 and (not blockage.larger_than or self._size > blockage.larger_than)
             ):
                 yield fault

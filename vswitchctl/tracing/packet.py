@@ -41,6 +41,13 @@ class Packet:
     fields: dict[str, str]
     size: int = field(default=0, kw_only=True)
 
+    @property
+    def ip_version(self) -> int:
+        """Return 4 or 6, or 0 if the frame has no IP addresses."""
+        if "ipv6_dst" in self.fields or "ipv6_src" in self.fields:
+            return 6
+        return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
+
     def turned(self, source: Sender, to_mac: str) -> Packet:
         """The reply, as `source` sends it to the next hop with this MAC."""
         swap = {"src": "dst", "dst": "src"}

@@ -42,6 +42,7 @@ class HostFaults:
         # A fault that another fault of the host explains comes last, so that a trace names the cause.
         causes = {view.cause for view in faults}
         faults.sort(key=lambda view: not causes.isdisjoint(view.explained_by))
+        self.all = faults
         self.stopped = next(
             (view for view in faults if view.kind in ("host", "switch") and view.health is Health.DOWN), None
         )
@@ -84,6 +85,11 @@ class SiteFaults:
         if host not in self._faults:
             self._faults[host] = HostFaults(self._read(host))
         return self._faults[host]
+
+    def of_topology(self, topology: str) -> list[HealthView]:
+        """Return the faults of a topology on the hosts that were asked so far."""
+        hosts = (self._faults[host] for host in sorted(self._faults))
+        return [fault for host in hosts for fault in host.all if fault.topology == topology]
 
     def read_all(self, hosts: Iterable[str]) -> None:
         """Ask these hosts concurrently."""

@@ -197,7 +197,7 @@ def _way(
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)
-    losses = Losses(hosts, source, walk, packet.size)
+    losses = Losses(hosts, source, walk, packet.size, packet.ip_version)
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
         raise stopped_hosts[0]

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.health import HealthView
+from collections.abc import Sequence
+
+from vswitchctl.model.health import Health, HealthView
+from vswitchctl.model.trace import FaultView
 from vswitchctl.model.verify import BlockedView
 from vswitchctl.tracing.losses import fault_view
 
@@ -29,3 +32,12 @@ class BlockedPairs:
             BlockedView(fault=fault_view(self._faults[cause]), pairs=tuple(sorted(pairs)))
             for cause, pairs in sorted(groups.items())
         )
+
+    def other_faults(self, faults: Sequence[HealthView]) -> tuple[FaultView, ...]:
+        """Return the faults that lose packets but block none of the pairs, one for each cause."""
+        outages = {fault.cause for fault in faults if fault.health is Health.DOWN}
+        others: dict[str, HealthView] = {}
+        for fault in faults:
+            if fault.blocks and fault.cause not in self._faults and outages.isdisjoint(fault.explained_by):
+                others.setdefault(fault.cause, fault)
+        return tuple(map(fault_view, others.values()))

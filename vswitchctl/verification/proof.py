@@ -120,6 +120,7 @@ class VerifyService:
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
         # A mirror copies packets to its output port without asking the flows.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
+        blocked = proof.blocked.views()
         view = VerifyView(
             topology=stored.topology.name,
             generation=stored.generation,
@@ -133,7 +134,8 @@ class VerifyService:
             outside=tuple(outside_view(stored, way) for way in proof.outside),
             protections=site.summary,
             assumptions=(*assumptions(stored.topology, site.views), *site.unread),
-            blocked=proof.blocked.views(),
+            blocked=blocked,
+            other_faults=proof.blocked.other_faults(faults.of_topology(stored.topology.name)),
             mirror_ports=tuple(sorted(proof.mirror_ports)),
             unresolved=tuple(sorted(proof.unresolved)),
         )
@@ -208,7 +210,7 @@ class _Proof:
             ends = {end for end, one in topology.endpoints().items() if one.network == outer}
             arrivals = walk.reached.keys() & {*uplinks, *ends}
             good = bool(arrivals)
-        losses = Losses(self._hosts, at, walk, min(self._mtu(inner), self._mtus[outer]))
+        losses = Losses(self._hosts, at, walk, min(self._mtu(inner), self._mtus[outer]), ip_version=4)
         lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
         if lost and len(lost) == len(arrivals):
             self.blocked.add(lost[0].fault, *_pair_of(way))
@@ -345,7 +347,7 @@ class _Proof:
         if decision.verdict == "elsewhere":
             _refuse_moved(to, packet, walk)
         # The path must carry the largest packet that both endpoints accept.
-        losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)))
+        losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)), packet.ip_version)
         return _Found(
             decision.verdict == "delivered", decision, walk, packet, losses.before_end(to.via or to.end)
         )

@@ -63,9 +63,10 @@ def check_fault(lab, fault):
         _check_reports(lab, fault, time.monotonic())
         assert fault.works(lab) != fault.breaks, "the packets contradict the table"
         for path in fault.paths:
-            _check_path(lab, path, works=False)
+            # A stopped switch cannot trace a packet, so trace reports an error instead of a lost packet.
+            _check_path(lab, path, trace_code=1 if fault.kind == "switch" else 2, verify_code=1)
         for path in fault.working_paths:
-            _check_path(lab, path, works=True)
+            _check_path(lab, path, trace_code=0, verify_code=0)
     finally:
         fault.repair(lab)
     _wait_until_all_is_well(lab, fault, "after the repair")
@@ -133,12 +134,10 @@ def _faulty_samples(lab, host):
     return [sample for sample in family.samples if sample.value != 1]
 
 
-def _check_path(lab, path, works):
-    for command, arguments in (("trace", path.trace), ("verify", path.verify)):
+def _check_path(lab, path, trace_code, verify_code):
+    for command, arguments, code in (("trace", path.trace, trace_code), ("verify", path.verify, verify_code)):
         result = lab.on(ASKED_HOST, "vswitchctl", command, *arguments)
-        assert result.returncode == (0 if works else 1), (
-            f"{command} {arguments}\n{result.stdout}{result.stderr}"
-        )
+        assert result.returncode == code, f"{command} {arguments}\n{result.stdout}{result.stderr}"
 
 
 def _wait_until_all_is_well(lab, fault, moment):
@@ -151,4 +150,4 @@ def _wait_until_all_is_well(lab, fault, moment):
     assert not [finding for finding in _doctor_faults(lab) if _has_words(finding["found"], fault)]
     assert not _faulty_samples(lab, fault.host)
     for path in fault.paths:
-        _check_path(lab, path, works=True)
+        _check_path(lab, path, trace_code=0, verify_code=0)

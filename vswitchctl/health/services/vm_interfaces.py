@@ -248,7 +248,7 @@ def _view(part: _Expected, verdict: Verdict, domains: _Domains, evidence: _Evide
         ports = evidence.ports.get(part.link, ())
         if verdict.lacks_lease:
             explained_by += (dhcp_cause(host, part.owner.topology, part.interface.network),)
-    loses_packets = verdict.health is Health.DOWN or verdict.max_packet
+    loses_packets = verdict.health is Health.DOWN or verdict.max_packet or verdict.ip_version
     return HealthView(
         kind="vm-interface",
         name=part.name,
@@ -260,7 +260,12 @@ def _view(part: _Expected, verdict: Verdict, domains: _Domains, evidence: _Evide
         ports=tuple(port.name for port in ports),
         explained_by=explained_by,
         blocks=tuple(
-            Blockage(bridge=port.bridge, port=port.name, larger_than=verdict.max_packet)
+            Blockage(
+                bridge=port.bridge,
+                port=port.name,
+                larger_than=verdict.max_packet,
+                ip_version=verdict.ip_version,
+            )
             for port in ports
             if loses_packets
         ),

@@ -16,7 +16,8 @@ class Verdict:
     """The health of an interface. `problem` continues a sentence that begins with 'VM web1 on host hv1'.
 
     `lacks_lease` is set if a stopped DHCP service would explain the fault. `max_packet` is set if only larger
-    packets are lost. `explained_by` has the same meaning as in a HealthView.
+    packets are lost. `ip_version` is set if only packets of that version are lost. `explained_by` has the
+    same meaning as in a HealthView.
     """
 
     health: Health
@@ -24,6 +25,7 @@ class Verdict:
     remedy: str = ""
     lacks_lease: bool = False
     max_packet: int = 0
+    ip_version: int = 0
     explained_by: tuple[str, ...] = ()
 
 
@@ -123,15 +125,18 @@ def judge_addresses(
     if not missing:
         return WORKING
     missing.sort(key=_version)
-    # Many VMs have no DHCPv6 client. Such a VM is still reachable by IPv4, so its port is not blocked.
+    # Many VMs have no DHCPv6 client. Such a VM is still reachable by IPv4, so it is only degraded.
     health = Health.DEGRADED if confirmed and _version(missing[0]) == 6 else Health.DOWN
+    lost_version = _version(missing[0]) if confirmed else 0
     renew = "Restart the DHCP client in the VM, or configure" if expected.has_dhcp else "Configure"
     for address in missing:
         wrong = _wrong_address(expected, senders, _version(address))
         if wrong:
             usage = "still uses its former address" if wrong in former_addresses else "uses the wrong address"
             problem = f"{usage} {wrong} instead of {address}"
-            return Verdict(health, problem, f"{renew} the address {address} in the VM.")
+            return Verdict(
+                health, problem, f"{renew} the address {address} in the VM.", ip_version=lost_version
+            )
     lack = "has not taken its DHCP lease" if expected.has_dhcp else "has not configured that address"
     return Verdict(
         health,
@@ -139,6 +144,7 @@ def judge_addresses(
         "or uses another address",
         f"If the VM has finished booting, open its console. {renew} the address {missing[0]} in the VM.",
         lacks_lease=expected.has_dhcp,
+        ip_version=lost_version,
     )
 
 
