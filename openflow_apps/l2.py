@@ -14,6 +14,7 @@ from openflow_apps.bpdus import BRIDGE_GROUP, note_bpdu
 from openflow_apps.lan_gateway import lan_flows
 from openflow_apps.nat import lookup_flows
 from openflow_apps.network_service import from_service, into_service, kept_here
+from openflow_apps.vlan_probe import probe_flows
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import (
@@ -239,6 +240,8 @@ def _port(port: SwitchPort) -> Iterator[Entry]:
         yield from _handed_over(port, port.vlan)
     mark = cookie(port.owner)
     after = _after_classify(port)
+    if port.responder is not None:
+        yield from probe_flows(mark, port.ofport, port.responder)
     if port.native is not None:
         yield _CLASSIFY_UNDERLAY(mark, port=port.ofport)
     elif port.outside:

@@ -18,6 +18,7 @@ from vswitchctl.compiler.network_services import service_end
 from vswitchctl.compiler.rate_limits import limits_what_comes_in, port_limits
 from vswitchctl.compiler.routing import narrowed, switch_routers
 from vswitchctl.compiler.wiring import HOST_END
+from vswitchctl.model.derived_macs import vlan_probe_station
 from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import (
@@ -28,6 +29,7 @@ from vswitchctl.model.switch import (
     SwitchPort,
     SwitchRouter,
     VlanHandover,
+    VlanResponder,
 )
 from vswitchctl.model.topology import LinuxBridge, Overlay, Topology, Uplink
 from vswitchctl.topology.failures import Failed
@@ -185,7 +187,8 @@ class SwitchPlan:
         end = self.ends.get(towards)
         own = self.topology.nodes.get(towards) if end is None else end.interface
         acls = None if end is None else self._acls(towards, end)
-        inputs = at.owner, own, memberships, acls, self.meters.get(towards)
+        responder = self._responder(towards, own) if type(own) is Uplink else None
+        inputs = at.owner, own, memberships, acls, self.meters.get(towards), responder
         known = self._kept.ports.get(place, inputs)
         if known is not None:
             return known
@@ -199,8 +202,18 @@ class SwitchPlan:
             limits=port_limits(self.topology, self.meters, towards),
             vlan=at.vlan,
             outside=isinstance(own, Uplink),
+            responder=responder,
         )
         return self._kept.ports.keep(place, inputs, port)
+
+    def _responder(self, name: str, uplink: Uplink) -> VlanResponder | None:
+        """Return the VLANs that an uplink shares with other uplinks, or None if it shares no VLAN."""
+        vids = tuple(
+            uplink.trunk.get(network)
+            for network, lans in sorted(self.links.lans.items())
+            if name in lans and any(other != name and lan == lans[name] for other, lan in lans.items())
+        )
+        return VlanResponder(vlan_probe_station(self.topology.name, name), vids) if vids else None
 
     def _expected(self, end: str) -> Iterator[Membership]:
         """Membership of a VM at another bridge: so its port is ready before it migrates here."""

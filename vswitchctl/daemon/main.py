@@ -25,6 +25,7 @@ from vswitchctl.drivers.dnsmasq.instance import DIRECTORY
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.netlink.bridge_guard import guard
+from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.place import OvsPlace
 from vswitchctl.drivers.processes.embedded import Embedded
@@ -237,6 +238,7 @@ def _loop(
     state = HostState(
         *(netlink, switch.ovs, Compiler(apps), system_datapath, domains, settings.host, routes),
         ServiceDriver(keeper_ended=mark),
+        uplink_devices=UplinkDevices(settings.run_dir / "uplink-devices.json"),
     )
     mark.loop = Loop(store, state, switch.openflow, remote, replica=switch.replica)
     switch.hand_over(mark)

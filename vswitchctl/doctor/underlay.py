@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import partial
+from typing import Final
 
-from vswitchctl.doctor.tunnels import Fault, dead_tunnels, own_end
+from vswitchctl.health.underlay.tunnel_faults import (
+    Diagnosis,
+    device_with,
+    diagnose_dead_tunnel,
+    diagnose_mtu,
+    diagnose_own_end,
+)
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.host_facts import HostFacts
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.placement import placement, tunnel_addresses, tunnel_ends
 from vswitchctl.model.topology import Topology
 
-_finding = partial(FindingView, area="paths", check="MTU between hosts")
+MTU_CHECK: Final = "MTU between hosts"
 
 
 def sizes(intent: Intent, host: str) -> Mapping[str, int]:
@@ -35,42 +41,56 @@ def _ways(topology: Topology, host: str) -> Iterator[tuple[str, str, int]]:
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
+    """Return the results for a host whose daemon does not run. A daemon reports them from its health."""
     full_sized = 0
     for stored in facts.intent.values():
-        name = stored.topology.name
         paths = tuple(_ways(stored.topology, facts.host))
-        own = own_end(stored, facts) if paths else None
-        if own is not None:
-            yield _tunnel_finding(stored, own)
-        for other, address, mtu in paths if own is None else ():
+        if not paths:
+            continue
+        own_fault = diagnose_own_end(facts.host, stored.topology.hosts[facts.host], facts.devices)
+        if own_fault is not None:
+            yield _error(stored, facts.host, "tunnels", own_fault)
+            continue
+        for peer, address, mtu in paths:
             echo = facts.echoes.get(address)
-            entity = f"hosts/{other}"
-            about = {"topology": name, "entity": entity, "source": stored.source(entity)}
-            dead = dead_tunnels(stored, facts, other)
-            if dead is not None:
-                yield _tunnel_finding(stored, dead)
-                continue
-            if echo is None:
-                continue
-            if echo.whole:
+            if fault := _dead_tunnel(stored, facts, peer, address):
+                yield _error(stored, peer, "tunnels", fault)
+            elif fault := diagnose_mtu(f"host {facts.host}", f"host {peer}", mtu, echo):
+                yield _error(stored, peer, MTU_CHECK, fault)
+            elif echo is not None and echo.whole:
                 full_sized += 1
-            elif echo.answers:
-                yield _finding(
-                    level="error", found=f"no packet of {mtu} octets comes whole to host '{other}'",
-                    remedy=f"raise the MTU of what is between, or write that of hosts: {other}: {{mtu: ...}}",
-                    **about,
-                )  # fmt: skip
-            else:
-                yield _finding(
-                    level="warning", found=f"host '{other}' does not answer at {address}",
-                    remedy="see that it runs, and that it may answer pings", **about,
-                )  # fmt: skip
+            elif echo is not None:  # Without a daemon, the recorded state of the tunnels may be outdated.
+                fault = Diagnosis(
+                    f"host {peer} does not reply to pings at {address}",
+                    "Check that the host runs, and that its firewall allows pings.",
+                )
+                yield _error(stored, peer, MTU_CHECK, fault).model_copy(update={"level": "warning"})
     if full_sized:
-        yield _finding(
-            level="ok", found=f"packets of full size come to {full_sized} other host{'s' * (full_sized > 1)}"
-        )
+        found = f"packets of full size reach {full_sized} other host{'s' * (full_sized > 1)}"
+        yield FindingView(area="paths", check=MTU_CHECK, level="ok", found=found)
 
 
-def _tunnel_finding(stored: Stored, fault: Fault) -> FindingView:
-    source = stored.source(fault["entity"])
-    return _finding(check="tunnels", topology=stored.topology.name, source=source, **fault)
+def _dead_tunnel(stored: Stored, facts: HostFacts, peer: str, address: str) -> Diagnosis | None:
+    """Return the diagnosis of the tunnels to a host if a daemon has reported them as failed."""
+    places = placement(stored.topology)
+    dead = [pair for pair in sorted(stored.failed) if set(map(places.get, pair)) == {facts.host, peer}]
+    ports = [end.port for end in tunnel_ends(stored.topology) if dead and end.bridge in dead[0]]
+    if not ports:
+        return None
+    device = device_with(stored.topology.hosts[facts.host].address, facts.devices)
+    echo = facts.echoes.get(address)
+    return diagnose_dead_tunnel(f"host {facts.host}", f"host {peer}", address, min(ports), device, echo)
+
+
+def _error(stored: Stored, host: str, check: str, fault: Diagnosis) -> FindingView:
+    entity = f"hosts/{host}"
+    return FindingView(
+        area="paths",
+        check=check,
+        level="error",
+        found=fault.reason,
+        remedy=fault.remedy,
+        topology=stored.topology.name,
+        entity=entity,
+        source=stored.source(entity),
+    )

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+LACP_REMEDY: Final = (
+    "put the ports of the physical switch into one link aggregation group with LACP, or choose a 'mode' "
+    "without 'lacp' in the topology"
+)
 
 
 class BondMember(NamedTuple):
@@ -33,6 +38,11 @@ class BondState(NamedTuple):
         return "active" if member.name == self.active else ""
 
     @property
+    def without_partner(self) -> tuple[str, ...]:
+        """Return the members on which the physical switch does not negotiate LACP."""
+        return tuple(member.name for member in self.members if member.partner is False)
+
+    @property
     def fault(self) -> tuple[str, str] | None:
         """What is wrong, and the remedy; None where every member works."""
         down = [f"'{one.name}'" for one in self.members if not one.up]
@@ -43,10 +53,10 @@ class BondState(NamedTuple):
                 f"{', '.join(down)} {verb} down, and {left}",
                 "see to the cable and the port of the switch, and that the interface is up: ip -br link",
             )
-        silent = [f"'{one.name}'" for one in self.members if one.partner is False]
+        silent = [f"'{name}'" for name in self.without_partner]
         if silent:
             return (
                 f"the other switch does not negotiate LACP at {', '.join(silent)}",
-                "make its ports one link aggregation group with LACP, or write another 'mode' without 'lacp'",
+                LACP_REMEDY,
             )
         return None

@@ -51,6 +51,11 @@ def probe_mac(topology: str, host: str) -> str:
     return derived_mac(topology, f"loop-probe::{host}")
 
 
+def vlan_probe_station(topology: str, uplink: str) -> int:
+    """Return the 32 bits that identify an uplink in the MAC addresses of VLAN probes."""
+    return int.from_bytes(hashlib.blake2b(f"{topology}/{uplink}".encode(), digest_size=4).digest())
+
+
 def probe_target_mac(topology: str) -> str:
     """Return the destination MAC address of loop probes. Nothing has this address, so switches flood them."""
     return derived_mac(topology, "loop-probe")

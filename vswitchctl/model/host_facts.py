@@ -160,6 +160,8 @@ class Echo(NamedTuple):
 
     answers: bool
     whole: bool
+    largest: int = 0
+    """The size in bytes of the largest IP packet that got a reply, or 0 if that is not known."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -202,13 +202,23 @@ class VlanHandover(NamedTuple):
     vid: int
 
 
+class VlanResponder(NamedTuple):
+    """The VLANs in which an uplink replies to the probes of the other hosts on its physical LAN.
+
+    `station` identifies the uplink in the MAC addresses of probes. In `vids`, None stands for no tag.
+    """
+
+    station: int
+    vids: tuple[int | None, ...]
+
+
 class SwitchPort(NamedTuple):
     """A port with an OpenFlow number and the networks it takes part in.
 
     endpoint: exactly one declared endpoint is behind it. security: what it may send; None: anything.
     vlan: of a VLAN interface.
     native: the port that its untagged frames go to, and no other; None where they are in a network.
-    outside: it is an uplink.
+    outside: it is an uplink. responder: set if the uplink shares a physical LAN with another uplink.
     """
 
     ofport: int
@@ -221,6 +231,7 @@ class SwitchPort(NamedTuple):
     vlan: VlanHandover | None = None
     native: int | None = None
     outside: bool = False
+    responder: VlanResponder | None = None
 
 
 class KnownMac(NamedTuple):

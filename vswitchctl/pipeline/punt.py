@@ -52,6 +52,8 @@ class Opcode(IntEnum):
     """A packet of that receiver, made by the daemon, has been matched against the rules."""
     RENEWED = 6
     """Conntrack has seen one side of a transferred connection, and has to see both."""
+    VLAN_PROBE = 32
+    """Another host's switch has replied to a VLAN probe of this host."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,8 +27,9 @@ class Table:
 CLASSIFY = Table(
     0,
     "classify",
-    matches=frozenset({"in_port", "vlan_vid", "tun_id", "dl_dst", "dl_type"}),
-    sets=frozenset({"network", "learn", "no_flood", "vlan_vid", "mesh", "output", "learn:bpdus"}),
+    matches=frozenset({"in_port", "vlan_vid", "tun_id", "dl_src", "dl_dst", "dl_type"}),
+    sets=frozenset({"network", "learn", "no_flood", "vlan_vid", "mesh", "output", "learn:bpdus"})
+    | {"dl_src", "dl_dst", "controller"},
     next=frozenset({"underlay", "bond", "lan_from", "port_security", "arp_nd", "qos_from", "ct_from"})
     | {"source_address"},
     purpose="port and VLAN tag, or number in the tunnel, decide the network; the tag comes off",

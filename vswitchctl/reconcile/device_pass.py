@@ -142,6 +142,7 @@ class DevicePass:
         self._state.protection.repair()
         if self._tried:
             plan = self._plan()
+        self._state.set_uplinks_up(self.netlink, self.ovs)
         underlays = [change for change in plan.underlay_up if not self._awaits(change)]
         self._apply("underlay", self._apply_underlays, underlays)
         hosts = [change for change in plan.host_up if self._is_connected(change)]

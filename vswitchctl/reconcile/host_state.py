@@ -16,6 +16,7 @@ from vswitchctl.compiler.used_uplinks import coming
 from vswitchctl.compiler.vifs import moved_taps, unexplained, vm_facts
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
+from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.domains import VmFacts
@@ -88,6 +89,18 @@ def with_underlays(
     return replace(netlink, owned=replace(netlink.owned, underlays=underlays)) if underlays else netlink
 
 
+def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str]:
+    """Return the host's own devices that our ports use, except the devices of the underlay."""
+    candidates = netlink.addressed.keys() | (netlink.taps.keys() - netlink.owned.taps.keys())
+    return frozenset(
+        name
+        for name in candidates - ovs.owned.bridges.keys()
+        if (owner := ovs.names.get(name)) is not None
+        and not carries_tunnels(owner)
+        and netlink.devices.get(name) is None
+    )
+
+
 def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteSpec]:
     """Our routes with a next hop in a subnet that the device has from us."""
     subnets = [ip_interface(address).network for address in device.given]
@@ -145,6 +158,7 @@ class HostState:
         tunnel_routes: TunnelRoutes | None = None,
         services: ServiceDriver | None = None,
         hang_timeout: float = HANG_TIMEOUT,
+        uplink_devices: UplinkDevices | None = None,
     ) -> None:
         """host: its name, which decides what of a topology is done here; '' where there is but one.
 
@@ -156,6 +170,7 @@ class HostState:
         self.domains = domains
         self.tunnel_routes = tunnel_routes
         self.services = services
+        self.uplink_devices = uplink_devices
         self.protection = HostProtection(host, netlink, domains)
         self.carried = frozenset[int]()
         """Conntrack zones with connections transferred from another host, see `Facts.carried`."""
@@ -265,12 +280,19 @@ class HostState:
             desired, pending={**desired.pending, **pending}, remarks={**desired.remarks, **remarks}
         )
 
+    def set_uplinks_up(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
+        """Set the devices of new uplinks and bond members up. This does not need the intent database."""
+        if self.uplink_devices is not None:
+            self.uplink_devices.take(_uplink_devices(netlink, ovs))
+
     def release_uplinks(self) -> None:
         """Give the host back the uplinks that it shared until a boot. Raises Unreachable.
 
         It may reach the intent database by them, and no flow passes its packets before that was read.
         """
-        changes = lost_uplinks(self.netlink.read(), self.ovs.read())
+        netlink, ovs = self.netlink.read(), self.ovs.read()
+        self.set_uplinks_up(netlink, ovs)
+        changes = lost_uplinks(netlink, ovs)
         if changes:
             names = ", ".join(change.key.name for change in changes)
             LOG.warning("the host uses %s itself until the intent database answers", names)

@@ -109,6 +109,8 @@ class Loop:
         self._stopping = False
         self._backoff = BackOff()
         self._dead_tunnels = DeadTunnels()
+        self.failed_ports = frozenset[PortKey]()
+        """The tunnels and uplinks that the last pass counted as failed. New tunnels get time to come up."""
         self._known: Intent = {}
         self._step = PassStep()
         self._pass = Pass()
@@ -333,6 +335,7 @@ class Loop:
                 self.store.report(name, outcome.generation, status, reason)
         self.store.report_removed(*parts(done.outcomes))
         dead = self._dead_tunnels({} if done.ovs is None else done.ovs.down, time.monotonic())
+        self.failed_ports = dead
         tunnels = {**done.desired.tunnels, **done.desired.lan_uplinks}
         self.store.report_tunnels(frozenset(tunnels[key] for key in dead if key in tunnels))
         return done, flows.doings

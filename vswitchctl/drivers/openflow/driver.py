@@ -49,7 +49,7 @@ from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.counters import BridgeCounts, PortCounts
 from vswitchctl.model.flow import FlowKey, FlowTable
 from vswitchctl.model.meter import MeterValue
-from vswitchctl.pipeline.punt import PacketOut
+from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.time_scale import scaled
 
 SESSION_TIMEOUT = scaled(5.0)
@@ -297,6 +297,16 @@ class OpenFlowDriver:
     def send_frames(self, bridge: str, frames: Iterable[PacketOut]) -> None:
         """Send packet-outs. Returns at once; they are lost where there is no session."""
         self._send_packet(bridge, b"".join(map(packet_out, frames)))
+
+    @contextlib.contextmanager
+    def listening(self, opcode: int, listener: Callable[[PacketIn], None]) -> Iterator[None]:
+        """Pass the packet-ins of an opcode to a function, which must not block. One listener is allowed."""
+        listeners = {} if self._packets is None else self._packets.listeners
+        listeners[opcode] = listener
+        try:
+            yield
+        finally:
+            del listeners[opcode]
 
     def flush_connections(self, bridge: str, connections: Collection[Connection]) -> None:
         """Delete the conntrack entries of these connections; one that is gone already is no error.

@@ -162,6 +162,8 @@ class PacketIns:
         self._changed = threading.Condition()
         self._ending = False
         self._dropped = 0
+        self.listeners: dict[int, Callable[[PacketIn], None]] = {}
+        """For some opcodes, a function that receives the packet-ins instead of `handle`."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 
@@ -196,6 +198,9 @@ class PacketIns:
         while (item := self._next()) is not None:
             packet = parse_packet_in(*item)
             if packet is None:
+                continue
+            if (listener := self.listeners.get(packet.opcode)) is not None:
+                listener(packet)
                 continue
             try:
                 for answer in self._handle(packet):

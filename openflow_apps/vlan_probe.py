@@ -1,0 +1,78 @@
+"""VLAN probes, with which a host checks that a physical LAN carries a VLAN to another host.
+
+A daemon sends a request from the prober address of its uplink to the responder address of another uplink. A
+flow of the other host returns the frame through the same port, so the other daemon is not involved. Each
+address belongs to one uplink, so no address moves between the ports of a physical switch.
+
+Probes never enter a network's pipeline, and no frame of a network can leave an uplink as a probe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from openflow_apps.loop_probe import LOOPBACK
+from vswitchctl.model.flow import Flow
+from vswitchctl.model.switch import VlanResponder
+from vswitchctl.pipeline.actions import VID_PRESENT, encoded, in_port, move, output, set_field
+from vswitchctl.pipeline.encode import Match, Template, Var
+from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, ETH_TYPE, IN_PORT, VLAN_VID
+from vswitchctl.pipeline.punt import Opcode, PacketOut, punt
+from vswitchctl.pipeline.registers import OUT_PORT
+from vswitchctl.pipeline.tables import CLASSIFY, OUTPUT
+
+PROBER, RESPONDER = 0x0E76 << 32, 0x0E77 << 32
+"""The prefixes of the two locally administered MAC addresses of an uplink. The station number follows."""
+
+_PREFIX, _BOTH_PREFIXES = 0xFFFF << 32, 0xFFFE << 32
+
+OWN, STRAY, FORGED = 130, 120, 210
+"""The priorities of probes for this uplink, of probes for other uplinks, and of probes from a network."""
+
+TOKEN_SIZE: Final = 8
+
+_PAYLOAD: Final = b"\0\0\1\0\0\0vswitchctl: VLAN probe"
+"""A reply message of the Configuration Testing Protocol, which no other station answers or forwards."""
+
+_ARRIVING: Match = {IN_PORT: Var("port"), ETH_TYPE: LOOPBACK}
+_ANY_PROBE: Match = {ETH_TYPE: LOOPBACK, ETH_DST: (PROBER, _BOTH_PREFIXES)}
+
+# The source must be a prober, or a forged request could make two responders reply to each other forever.
+_REQUEST = Template(
+    CLASSIFY,
+    OWN,
+    {**_ARRIVING, VLAN_VID: Var("vid"), ETH_SRC: (PROBER, _PREFIX), ETH_DST: Var("mac")},
+    [move(ETH_SRC, ETH_DST), set_field(ETH_SRC, Var("mac")), in_port()],
+)
+_REPLY = Template(CLASSIFY, OWN, {**_ARRIVING, ETH_DST: Var("mac")}, [punt(Opcode.VLAN_PROBE)])
+_STRAY = Template(CLASSIFY, STRAY, {**_ARRIVING, **_ANY_PROBE})
+_FORGED = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_ANY_PROBE})
+
+
+def probe_flows(mark: int, port: int, responder: VlanResponder) -> Iterator[Flow]:
+    """Return the flows of one uplink. `mark` is their cookie."""
+    for vid in responder.vids:
+        match_vid = 0 if vid is None else VID_PRESENT | vid
+        yield _REQUEST(mark, port=port, vid=match_vid, mac=RESPONDER | responder.station)
+    yield _REPLY(mark, port=port, mac=PROBER | responder.station)
+    yield _STRAY(mark, port=port)
+    yield _FORGED(mark, port=port)
+
+
+def request(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
+    """Return a request that leaves through `port`. The reply has the same token."""
+    tag = b"" if vid is None else b"\x81\0" + vid.to_bytes(2)
+    header = (RESPONDER | peer_station).to_bytes(6) + (PROBER | station).to_bytes(6) + tag
+    frame = header + LOOPBACK.to_bytes(2) + _PAYLOAD + token
+    return PacketOut(frame.ljust(64, b"\0"), encoded(output(port)))
+
+
+def local_probe(token: bytes) -> PacketOut:
+    """Return a probe that the host's own switch returns at once. It shows that packet-ins get through."""
+    return PacketOut(request(0, None, 0, 0, token).data, encoded(punt(Opcode.VLAN_PROBE)))
+
+
+def token_of(frame: bytes) -> bytes:
+    """Return the token of a reply. The frame is untrusted, and the result may be any bytes."""
+    return frame.partition(_PAYLOAD)[2][:TOKEN_SIZE]

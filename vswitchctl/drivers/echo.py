@@ -1,0 +1,122 @@
+"""Ping addresses, and measure the path MTU with ICMP echo requests that must not be fragmented."""
+
+from __future__ import annotations
+
+import os
+import selectors
+import socket
+import struct
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, suppress
+from ipaddress import ip_address
+from typing import Final
+
+from vswitchctl.model.host_facts import Echo
+from vswitchctl.time_scale import scaled
+
+ECHO_TIMEOUT: Final = scaled(1.0)
+ROUND_INTERVAL: Final = scaled(0.05)
+REPEAT_ROUNDS: Final = 4
+"""Requests that got no reply are sent again after this many rounds."""
+
+IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PROBE = 10, 23, 3
+"""With PROBE, the kernel never fragments a packet and ignores the cached path MTU: ip(7), ipv6(7)."""
+
+REQUEST: Final = {4: 8, 6: 128}
+REPLY: Final = {4: 0, 6: 129}
+"""The ICMP types by IP version: RFC 792, and RFC 4443 section 4."""
+
+IP_HEADER: Final = {4: 20, 6: 40}
+_ICMP: Final = struct.Struct("!BBHHH")
+
+
+def echoes(sizes: Mapping[str, int]) -> dict[str, Echo]:
+    """Ping all addresses at once. `sizes` maps each address to the size of the IP packets that should pass.
+
+    The function returns as soon as all full-sized requests have a reply. Raises OSError without permission.
+    """
+    with ExitStack() as stack, selectors.DefaultSelector() as selector:
+        pingers = [stack.enter_context(closing(_Pinger(*target))) for target in sizes.items()]
+        for pinger in pingers:
+            selector.register(pinger.socket, selectors.EVENT_READ, pinger)
+        for number in range(round(ECHO_TIMEOUT / ROUND_INTERVAL)):
+            for key in selector.get_map().values():
+                key.data.send(repeat=number % REPEAT_ROUNDS == 0)
+            end = time.monotonic() + ROUND_INTERVAL
+            while selector.get_map() and (remaining := end - time.monotonic()) > 0:
+                for key, _ in selector.select(remaining):
+                    key.data.receive()
+                    if key.data.result.whole:
+                        selector.unregister(key.fileobj)
+        return {address: pinger.result for address, pinger in zip(sizes, pingers, strict=True)}
+
+
+class _Pinger:
+    """The requests to one address. The sequence number of a request is the size of its IP packet."""
+
+    def __init__(self, address: str, size: int) -> None:
+        self._version, self._size = ip_address(address).version, size
+        self._identifier = int.from_bytes(os.urandom(2))
+        self._largest = self._searched_from = 0
+        self.socket = _open_socket(self._version)
+        with suppress(OSError):  # There is no route, so no reply will come.
+            self.socket.connect((address, 0))
+
+    @property
+    def result(self) -> Echo:
+        return Echo(self._largest > 0, self._largest >= self._size, self._largest)
+
+    def close(self) -> None:
+        self.socket.close()
+
+    def send(self, repeat: bool) -> None:
+        if repeat or self._searched_from != self._largest:
+            self._searched_from = self._largest
+            for size in self._sizes():
+                with suppress(OSError):  # The host's own device is too small, or there is no route.
+                    self.socket.send(self._request(size))
+
+    def _sizes(self) -> Iterator[int]:
+        """Return the sizes to try. The full size is first, so that a rate limit cannot drop it alone."""
+        yield self._size
+        if not self._largest:
+            yield IP_HEADER[self._version] + _ICMP.size
+            return
+        # Each round finds one more bit of the difference between the largest reply and the path MTU.
+        steps = (self._size - self._largest - 1).bit_length()
+        yield from (self._largest + (1 << step) for step in reversed(range(steps)))
+
+    def _request(self, size: int) -> bytes:
+        kind = REQUEST[self._version]
+        total = (kind << 8) + self._identifier + size  # The payload is zeros: RFC 1071.
+        checksum = -total % 0xFFFF if self._version == 4 else 0  # The kernel computes it for ICMPv6.
+        header = _ICMP.pack(kind, 0, checksum, self._identifier, size)
+        return header.ljust(size - IP_HEADER[self._version], b"\0")
+
+    def receive(self) -> None:
+        is_raw = self.socket.type == socket.SOCK_RAW
+        with suppress(OSError, struct.error):  # An ICMP error has arrived, or a packet that is too short.
+            data = self.socket.recv(128)
+            offset = (data[0] & 0x0F) * 4 if is_raw and self._version == 4 else 0  # raw(7)
+            kind, _, _, identifier, size = _ICMP.unpack_from(data, offset)
+            # An echo socket has an identifier of its own, and receives only its own replies.
+            if kind == REPLY[self._version] and (identifier == self._identifier or not is_raw):
+                self._largest = max(self._largest, min(size, self._size))
+
+
+def _open_socket(version: int) -> socket.socket:
+    """Open an echo socket, or a raw socket if `net.ipv4.ping_group_range` forbids echo sockets: icmp(7)."""
+    if version == 4:
+        family, protocol = socket.AF_INET, socket.IPPROTO_ICMP
+        option = socket.IPPROTO_IP, IP_MTU_DISCOVER
+    else:
+        family, protocol = socket.AF_INET6, socket.IPPROTO_ICMPV6
+        option = socket.IPPROTO_IPV6, IPV6_MTU_DISCOVER
+    try:
+        sock = socket.socket(family, socket.SOCK_DGRAM, protocol)
+    except PermissionError:
+        sock = socket.socket(family, socket.SOCK_RAW, protocol)
+    sock.setsockopt(*option, PROBE)
+    sock.setblocking(False)
+    return sock

@@ -1,0 +1,74 @@
+"""Read whether the host's devices are up and have a carrier, and set the devices of uplinks up."""
+
+from __future__ import annotations
+
+import errno
+import json
+import logging
+import socket
+from collections.abc import Collection
+from contextlib import closing, suppress
+from pathlib import Path
+
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
+
+from vswitchctl.drivers.netlink import message
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.model.link_state import LinkState
+
+LOG = logging.getLogger(__name__)
+
+
+def read_link_states(names: Collection[str]) -> dict[str, LinkState]:
+    """Read the state of devices from the kernel, without a cache and without a lock."""
+    if not names:
+        return {}
+    with closing(Channel(0)) as channel:
+        return {name: _read_state(channel, name) for name in names}
+
+
+def _read_state(channel: Channel, name: str) -> LinkState:
+    try:
+        flags = message.LINK.unpack_from(channel.ask(message.get_link(channel.index(name))))[3]
+    except OSError as error:
+        if error.errno != errno.ENODEV:
+            raise
+        return LinkState.MISSING
+    if not flags & IFF_UP:
+        return LinkState.DISABLED
+    # IFF_LOWER_UP is the carrier itself, while IFF_RUNNING follows it with a delay (operstates.rst in Linux).
+    return LinkState.UP if flags & IFF_LOWER_UP else LinkState.NO_CARRIER
+
+
+class UplinkDevices:
+    """Sets each device of an uplink up once, because Open vSwitch does not change a device's state.
+
+    A file records the index of each device that has been set up. It must be in a directory that a reboot
+    clears. So a device that an administrator sets down stays down, even if the daemon restarts.
+    """
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._taken: dict[str, int] = {}
+        with suppress(OSError, ValueError, TypeError):  # Without the file, all devices count as new.
+            self._taken = dict(json.loads(file.read_text(encoding="utf-8")))
+
+    def take(self, names: Collection[str]) -> None:
+        """Set the new devices among `names` up, and forget the devices that are no longer uplinks."""
+        indexes = {}
+        for name in names:
+            with suppress(OSError):  # The device has just been deleted.
+                indexes[name] = socket.if_nametoindex(name)
+        if indexes == self._taken:
+            return
+        new_devices = [name for name, index in indexes.items() if self._taken.get(name) != index]
+        with closing(Channel(0)) as channel:
+            errors = channel.run([message.set_link(name, up=True) for name in new_devices])
+        for name, error in zip(new_devices, errors, strict=True):
+            if error is not None:  # The health reports the device as down.
+                LOG.warning("cannot set the uplink %s up: %s", name, error.strerror)
+        self._taken = indexes
+        try:
+            self._file.write_text(json.dumps(indexes), encoding="utf-8")
+        except OSError as error:
+            LOG.warning("cannot record the uplinks' devices in %s: %s", self._file, error.strerror)

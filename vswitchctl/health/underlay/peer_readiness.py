@@ -1,0 +1,73 @@
+"""Ask other hosts whether their switches should reply to VLAN probes.
+
+A host has the flows that reply only if it runs a release with VLAN probes and has applied the topology. The
+intent database does not tell that, because releases with and without VLAN probes share a version number.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Final
+
+from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.errors import NotFound, VswitchctlError
+from vswitchctl.health.observer import HealthSources
+from vswitchctl.intent.reporter import Reporter
+from vswitchctl.model.hosts import Question
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.views import PartView, Status
+from vswitchctl.pki.directory import Directory
+from vswitchctl.time_scale import scaled
+from vswitchctl.tracing.hosts import API
+
+READINESS_TIMEOUT: Final = scaled(0.8)
+
+_HEALTH: Final = Question(f"{API}/health", (("kind", "uplink"),), seconds=READINESS_TIMEOUT)
+_PARTS: Final = Question(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT)
+
+
+@dataclass(frozen=True, slots=True)
+class PeerState:
+    """What a host has replied. `parts` maps the name of each topology to its state on that host."""
+
+    is_older: bool = False
+    parts: Mapping[str, PartView] = field(default_factory=dict)
+
+    def has_applied(self, stored: Stored) -> bool:
+        """Check that the host has the topology's flows. A pending part only waits for a device."""
+        part = self.parts.get(stored.topology.name)
+        return part is not None and (part.generation >= stored.generation or part.status is Status.PENDING)
+
+
+class PeerReadiness:
+    """Asks the daemons of other hosts. One thread at a time may use it."""
+
+    def __init__(self, sources: HealthSources) -> None:
+        self._sources = sources
+
+    @cached_property
+    def _peers(self) -> Peers:
+        loop = self._sources.loop
+        hosts = loop.store.hosts if isinstance(loop.store, Reporter) else dict
+        return Peers(loop.host, hosts, Directory(self._sources.settings().pki_dir))
+
+    def ask(self, hosts: Collection[str]) -> dict[str, PeerState]:
+        """Return the state of each host. The state of a host that does not reply in time is empty."""
+        health, parts = self._peers.ask_all(_HEALTH, hosts), self._peers.ask_all(_PARTS, hosts)
+        wait([*health.values(), *parts.values()], READINESS_TIMEOUT)
+        return {host: _state(health[host], parts[host]) for host in hosts}
+
+
+def _state(health: Future[Reply], parts: Future[Reply]) -> PeerState:
+    try:
+        health.result(0).content.close()
+        views = map(PartView.model_validate_json, parts.result(0).lines())
+        return PeerState(parts={view.topology: view for view in views})
+    except NotFound:  # Only the releases with VLAN probes have the route /health.
+        return PeerState(is_older=True)
+    except (VswitchctlError, TimeoutError):
+        return PeerState()

@@ -1,0 +1,111 @@
+"""Diagnose the tunnels of a host. The health monitor and doctor without a daemon share these functions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import ip_interface
+from typing import NamedTuple
+
+from vswitchctl.compiler.underlay import underlay_bridge
+from vswitchctl.model.host_facts import Echo
+from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state import Device
+from vswitchctl.model.topology import Host
+
+
+class Diagnosis(NamedTuple):
+    """What is wrong, and what to do about it."""
+
+    reason: str
+    remedy: str
+
+
+def device_with(address: str | None, devices: Mapping[str, Device]) -> str:
+    """Return the device that has an address, or ''. An underlay bridge has only a copy of the address."""
+    if not address:
+        return ""
+    wanted = ip_interface(address).ip
+    names = [
+        name
+        for name, device in devices.items()
+        if any(ip_interface(interface).ip == wanted for interface in device.addresses)
+    ]
+    bridges = {underlay_bridge(name) for name in devices} if names else set()
+    return next((name for name in names if name not in bridges), "")
+
+
+def diagnose_own_end(
+    name: str, host: Host, devices: Mapping[str, Device], carrier: bool = True, userspace: bool = False
+) -> Diagnosis | None:
+    """Return the fault of a host's own tunnel endpoint, or None.
+
+    `carrier` is the state of the device that has the address. `userspace` is set if the tunnels are on the
+    userspace datapath.
+    """
+    if host.address is None or not devices:
+        return None
+    subject, device = f"the tunnels of host {name} are down", device_with(host.address, devices)
+    if host.underlay and host.underlay not in devices:
+        reason = f"{subject}: its underlay device {host.underlay} {LinkState.MISSING.value}"
+        return Diagnosis(reason, LinkState.MISSING.remedy(host.underlay, name))
+    if not device:
+        device = host.underlay or "DEVICE"
+        remedy = f"On host {name}, run: ip address add {host.address} dev {device}; ip link set {device} up"
+        return Diagnosis(f"{subject}: no device has its address {host.address}", remedy)
+    if userspace and not devices[device].mac:
+        return Diagnosis(
+            f"{subject}: its address {host.address} is on {device}, which is not an Ethernet device, and the "
+            "userspace datapath sends tunnel packets only through Ethernet devices",
+            f"Use the kernel's datapath on host {name}, or give the host an address on an Ethernet device.",
+        )
+    if devices[device].up and carrier:
+        return None
+    state = LinkState.NO_CARRIER if devices[device].up else LinkState.DISABLED
+    return Diagnosis(f"{subject}: its underlay device {device} {state.value}", state.remedy(device, name))
+
+
+def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosis | None:
+    """Return the fault of a host with the userspace datapath whose address is not on its underlay device."""
+    if device == host.underlay:
+        return None
+    return Diagnosis(
+        f"the tunnels of host {name} are down: its address {host.address} is on {device}, but the userspace "
+        "datapath sends tunnel packets only through the device that 'underlay' names",
+        f"Write 'underlay: {device}' for host {name} in the topology.",
+    )
+
+
+def diagnose_dead_tunnel(
+    own: str, peer: str, address: str, udp_port: int, device: str, echo: Echo | None
+) -> Diagnosis:
+    """Return the likely cause of a tunnel that BFD reports as down.
+
+    `own` and `peer` are texts such as 'host hv1'. `echo` is None if the peer's address was not pinged.
+    """
+    subject = f"the tunnel from {own} to {peer} is down"
+    through = f" through {device}" if device else ""
+    if echo is not None and echo.answers:
+        return Diagnosis(
+            f"{subject}: {address} replies to pings{through}, but not to BFD in the tunnel",
+            f"Allow UDP port {udp_port} in the firewalls of both ends. Then run 'vswitchctl doctor' on both.",
+        )
+    silence = "does not reply to BFD" if echo is None else f"replies neither to BFD nor to pings{through}"
+    return Diagnosis(
+        f"{subject}: {address} {silence}",
+        f"Check that {peer} runs and has the address {address}. Then check the cables, switches and "
+        "firewalls on the path.",
+    )
+
+
+def diagnose_mtu(own: str, peer: str, mtu: int, echo: Echo | None) -> Diagnosis | None:
+    """Return the fault of a path that passes small pings but not full-sized pings, or None."""
+    if echo is None or echo.whole or not echo.answers:
+        return None
+    measured = (
+        f"only packets of up to {echo.largest} bytes pass" if echo.largest else "large packets are lost"
+    )
+    return Diagnosis(
+        f"the underlay MTU from {own} to {peer} is too small: {measured}, "
+        f"but the topology expects {mtu} bytes",
+        f"Raise the MTU of every device on the path to {mtu}, or lower 'mtu' of the hosts in the topology.",
+    )

@@ -1,0 +1,99 @@
+"""Send VLAN probes, and collect their replies. `openflow_apps/vlan_probe.py` has the frames and the flows."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections import Counter, deque
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
+
+from openflow_apps.vlan_probe import TOKEN_SIZE, local_probe, request, token_of
+from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.health.underlay.layout import UplinkPlace
+from vswitchctl.model.derived_macs import vlan_probe_station
+from vswitchctl.model.state import PortKey
+from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut
+from vswitchctl.time_scale import scaled
+
+ROUND_INTERVAL: Final = scaled(0.05)
+MAX_PROBES_PER_ROUND: Final = 40
+"""The replies of a round must fit the burst of the switch's meter for packet-ins, which is 50 packets."""
+
+MIN_ATTEMPTS: Final = 3
+"""A path counts as silent only after this many probes have been lost."""
+
+
+class VlanPath(NamedTuple):
+    """A network between an uplink of this host and an uplink of another host on the same physical LAN."""
+
+    network: str
+    uplink: UplinkPlace
+    peer: UplinkPlace
+
+    @property
+    def vid(self) -> int | None:
+        return self.uplink.node.trunk.get(self.network)
+
+    @property
+    def key(self) -> PathKey:
+        """Return a value that changes whenever the path needs other flows."""
+        peer_vid = self.peer.node.trunk.get(self.network)
+        return (
+            self.uplink.topology,
+            self.network,
+            self.uplink.port,
+            self.vid,
+            self.peer.name,
+            self.peer.port,
+            peer_vid,
+        )
+
+
+PathKey = tuple[str, str, PortKey, int | None, str, PortKey, int | None]
+
+
+def probe_paths(
+    openflow: OpenFlowDriver, ofports: Mapping[PortKey, int], paths: Collection[VlanPath], timeout: float
+) -> dict[PathKey, bool]:
+    """Return whether each path has replied. A path without a reliable result is left out.
+
+    A lost probe counts only if a local probe that was sent after it has come back. So a busy daemon or a
+    stopped switch does not look like a missing VLAN.
+    """
+    tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
+    local_probes: dict[bytes, list[bytes]] = {}
+    received, changed = set[bytes](), threading.Condition()
+
+    def receive(packet: PacketIn) -> None:
+        token = token_of(packet.data)
+        if token in tokens or token in local_probes:
+            with changed:
+                received.add(token)
+                changed.notify()
+
+    waiting, deadline = deque(tokens), time.monotonic() + timeout
+    with openflow.listening(Opcode.VLAN_PROBE, receive):
+        while waiting and time.monotonic() < deadline:
+            batch = [waiting.popleft() for _ in range(min(len(waiting), MAX_PROBES_PER_ROUND))]
+            for bridge in {tokens[token].uplink.port.bridge for token in batch}:
+                local_token = os.urandom(TOKEN_SIZE)
+                sent = [token for token in batch if tokens[token].uplink.port.bridge == bridge]
+                local_probes[local_token] = sent
+                requests = [_request(tokens[token], ofports, token) for token in sent]
+                openflow.send_frames(bridge, [*requests, local_probe(local_token)])
+            with changed:
+                changed.wait_for(lambda: received.issuperset(tokens), ROUND_INTERVAL)
+            waiting = deque(token for token in (*waiting, *batch) if token not in received)
+    attempts = Counter(token for local, sent in local_probes.items() if local in received for token in sent)
+    return {
+        path.key: token in received
+        for token, path in tokens.items()
+        if token in received or attempts[token] >= MIN_ATTEMPTS
+    }
+
+
+def _request(path: VlanPath, ofports: Mapping[PortKey, int], token: bytes) -> PacketOut:
+    station, peer_station = (vlan_probe_station(end.topology, end.name) for end in (path.uplink, path.peer))
+    return request(ofports[path.uplink.port], path.vid, station, peer_station, token)
