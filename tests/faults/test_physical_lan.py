@@ -1,0 +1,142 @@
+"""The rows of the table of faults that concern uplinks, bonds and the VLANs of a physical switch."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.daemon.stack import until
+from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_status
+from tests.support.lab.labs import Lab
+from tests.support.lab.switch_ports import drop_everything, drop_vlan, on_switch, pass_everything
+from tests.support.scenarios.bonds import LAG
+
+pytestmark = pytest.mark.alone
+
+PORT_OF_HV3 = "uplink3-0"
+
+BONDED = """
+name: bonded
+hosts: {hv1: {}}
+tenants: {red: {}}
+networks: {office: {tenant: red, subnets: [10.9.0.0/24]}}
+nodes:
+  br-bonded: {kind: bridge}
+  wan: {kind: uplink, interface: [wan0, wan1], bond: {mode: balance-tcp}, network: office}
+  desk: {kind: namespace, tenant: red, interfaces: {eth0: {network: office, ip: 10.9.0.1/24}}}
+links: [{ends: [wan, br-bonded]}, {ends: ["desk:eth0", br-bonded]}]
+"""
+
+ADD_LAG = f"add-bond tor lag p-wan0 p-wan1 {' '.join(LAG)}"
+
+SWITCH_WITH_LACP = f"""
+sysctl -qw net.ipv4.conf.all.arp_ignore=1
+for device in wan0 wan1; do
+    ip link add $device type veth peer name p-$device
+    ip link set p-$device up
+done
+ovs-vsctl add-br tor -- set bridge tor datapath_type=netdev -- {ADD_LAG}
+ip address add 10.9.0.254/24 dev tor
+ip link set tor up
+"""
+"""A bridge of the host's own Open vSwitch plays the physical switch, because a Linux bridge has no LACP."""
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    lab = Lab(Path(__file__).with_name("lan.yaml"))
+    bonded = tmp_path_factory.mktemp("bond") / "bonded.yaml"
+    bonded.write_text(BONDED)
+    try:
+        lab.up()
+        lab.run("hv1", "sh", "-ec", SWITCH_WITH_LACP)
+        lab.run("hv1", "vswitchctl", "apply", str(bonded), "--yes")
+        assert read_status(lab)["problems"] == [], "a bond that is still negotiating is not a fault"
+        yield lab
+    finally:
+        lab.down()
+
+
+def pings(source, address):
+    return lambda lab: lab.succeeds("hv1", "ip", "netns", "exec", source, "ping", "-c1", "-W1", address)
+
+
+def path(source, destination):
+    return BrokenPath((source, destination), ("lan", "--from", source, "--to", destination))
+
+
+def run(host, command):
+    return lambda lab: lab.run(host, *command.split())
+
+
+def set_switch_port(state):
+    return lambda lab: on_switch(lab, "ip", "link", "set", PORT_OF_HV3, state)
+
+
+def hv3_is_cut_off(name, inject, repair, kind, words):
+    return Fault(
+        name,
+        inject,
+        repair,
+        works=pings("db-1", "10.2.0.3"),
+        kind=kind,
+        host="hv3",
+        words=words,
+        paths=(path("db-1", "db-3"),),
+        working_paths=(path("db-1", "db-2"),),
+    )
+
+
+FAULTS = (
+    hv3_is_cut_off(
+        "no carrier", set_switch_port("down"), set_switch_port("up"), "uplink", ("eno1", "hv3", "no carrier")
+    ),
+    hv3_is_cut_off(
+        "an uplink is administratively down",
+        run("hv3", "ip link set eno1 down"),
+        run("hv3", "ip link set eno1 up"),
+        "uplink",
+        ("eno1", "hv3", "administratively down"),
+    ),
+    Fault(
+        "a VLAN is missing on the physical switch",
+        lambda lab: drop_vlan(lab, PORT_OF_HV3, 102),
+        lambda lab: pass_everything(lab, PORT_OF_HV3),
+        works=pings("db-1", "10.2.0.3"),
+        kind="vlan",
+        host="hv3",
+        words=("VLAN 102", "network db", "hv3"),
+        paths=(path("db-1", "db-3"),),
+        working_paths=(path("db-1", "db-2"), path("web-1", "web-3")),
+    ),
+    hv3_is_cut_off(
+        "a switch port carries no VLAN",
+        lambda lab: drop_everything(lab, PORT_OF_HV3),
+        lambda lab: pass_everything(lab, PORT_OF_HV3),
+        "vlan",
+        ("no VLAN", "hv3"),
+    ),
+    Fault(
+        "a bond gets no LACP",
+        run("hv1", "ovs-vsctl del-port lag -- add-port tor p-wan0 -- add-port tor p-wan1"),
+        run("hv1", f"ovs-vsctl del-port p-wan0 -- del-port p-wan1 -- {ADD_LAG}"),
+        works=pings("desk", "10.9.0.254"),
+        breaks=False,
+        kind="bond",
+        host="hv1",
+        words=("bond wan", "no LACP", "wan0, wan1"),
+    ),
+)
+
+
+@pytest.mark.parametrize("fault", FAULTS, ids=str)
+def test_every_command_reports_the_fault(lab, fault):
+    check_fault(lab, fault)
+
+
+def test_a_dead_host_on_the_lan_is_one_problem(lab):
+    until(lambda: read_status(lab)["healthy"], "all is well before the fault")
+    lab.ok("fail", "host", "hv3")
+    assert not pings("db-1", "10.2.0.3")(lab)
+    (problem,) = read_status(lab)["problems"]
+    assert (problem["kind"], problem["hosts"]) == ("host", ["hv3"])
+    assert any("VLAN 102" in reason for reason in problem["consequences"]), problem
