@@ -1,5 +1,7 @@
 """The rows of the table of faults that concern uplinks, bonds and the VLANs of a physical switch."""
 
+import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -9,6 +11,7 @@ from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_s
 from tests.support.lab.labs import Lab
 from tests.support.lab.switch_ports import drop_everything, drop_vlan, on_switch, pass_everything
 from tests.support.scenarios.bonds import LAG
+from vswitchctl.health.monitor import CACHE_INTERVAL
 
 pytestmark = pytest.mark.alone
 
@@ -131,6 +134,45 @@ FAULTS = (
 @pytest.mark.parametrize("fault", FAULTS, ids=str)
 def test_every_command_reports_the_fault(lab, fault):
     check_fault(lab, fault)
+
+
+CAPTURE = """
+import socket, sys
+sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+sock.bind(("eth0", 0x9000))
+print("listening", flush=True)
+while (destination := sock.recv(2000)[:6].hex()) != "ffffffffffff":
+    print(destination)
+"""
+"""Print the destinations of the frames that have the type of probes, up to the first broadcast."""
+
+SEND = """
+import socket, sys
+sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+sock.bind(("eth0", 0))
+for destination in sys.argv[1:]:
+    sock.send(bytes.fromhex(destination) + sock.getsockname()[4] + bytes.fromhex("9000") + bytes(46))
+"""
+
+
+def test_probes_and_the_frames_of_endpoints_stay_apart(lab):
+    def dropped_forgeries():
+        flows = lab.run("hv1", "ovs-ofctl", "-OOpenFlow14", "dump-flows", "br-1", "table=120,dl_type=0x9000")
+        return "n_packets=2," in flows
+
+    def in_endpoint(name, program):
+        return "ip", "netns", "exec", name, "timeout", "60", sys.executable, "-c", program
+
+    with lab.process("hv3", *in_endpoint("db-3", CAPTURE)) as capture:
+        assert capture.stdout.readline() == "listening\n"
+        on_switch(lab, "ip", "link", "set", "switch0", "type", "bridge", "ageing_time", "0")  # It floods all.
+        time.sleep(CACHE_INTERVAL)
+        assert {view["health"] for view in lab.api("hv1", "/health?kind=vlan")} == {"ok"}
+        on_switch(lab, "ip", "link", "set", "switch0", "type", "bridge", "ageing_time", "30000")
+        ordinary, probes = "0e7800000001", ("0e7600000001", "0e7700000001")
+        lab.run("hv1", *in_endpoint("db-1", SEND), *probes, ordinary, "ffffffffffff")
+        assert capture.communicate()[0].split() == [ordinary]
+    until(dropped_forgeries, "the forged probes were dropped before the uplink")
 
 
 def test_a_dead_host_on_the_lan_is_one_problem(lab):

@@ -279,13 +279,13 @@ def test_doctor_sends_packets_of_full_size(healed: Lab) -> None:
 
     def ways(host: str) -> dict[str, str]:
         done = healed.on(host, "vswitchctl", "doctor", "--host", host, "--json")
-        views = [view for view in json.loads(done.stdout) if view["check"] == "MTU between hosts"]
+        views = [view for view in json.loads(done.stdout) if view["check"] == "tunnels"]
         return {view["entity"]: view["level"] for view in views}
 
     assert ways("hv1") == {"": "ok"}
     healed.run("hv2", "ip", "link", "set", "eth1", "mtu", "1400")
     try:
-        assert ways("hv1") == {"hosts/hv2": "error", "": "ok"}
+        until(lambda: ways("hv1") == {"hosts/hv2": "error"}, "the cached health has expired")
         assert ways("hv2") == {"hosts/hv1": "error", "hosts/hv3": "error"}
     finally:
         healed.run("hv2", "ip", "link", "set", "eth1", "mtu", "1500")

@@ -65,7 +65,8 @@ def test_one_that_never_worked_is_gone_around_too(hosts: dict[str, Host], tmp_pa
 
 def faults(host: Host) -> list[dict[str, Any]]:
     """What doctor says of tunnels there."""
-    return [view for view in json.loads(host.call("doctor", "--json").stdout) if view["check"] == "tunnels"]
+    views = json.loads(host.call("doctor", "--host", host.name, "--json").stdout)
+    return [view for view in views if view["check"] == "tunnels" and view["level"] != "ok"]
 
 
 def test_doctor_names_what_is_behind_a_dead_tunnel(hosts: dict[str, Host], tmp_path: Path) -> None:
@@ -76,8 +77,8 @@ def test_doctor_names_what_is_behind_a_dead_tunnel(hosts: dict[str, Host], tmp_p
     apart(("hv1", "hv2"), are=True)
     until(lambda: faults(own), "it is noticed")
     (finding,) = faults(own)
-    assert finding["entity"] == "hosts/hv2" and "tunnels to host 'hv2' carry nothing" in finding["found"]
-    assert "192.0.2.2 does not answer by 'eth1', neither BFD nor pings" in finding["found"]
+    assert finding["entity"] == "hosts/hv2" and "to host hv2 is down" in finding["found"]
+    assert "192.0.2.2 replies neither to BFD nor to pings through eth1" in finding["found"]
     heal(hosts)
     until(lambda: not faults(own), "the wire was it")
 

@@ -70,7 +70,7 @@ def test_lacp_is_negotiated_and_a_member_that_fails_is_named(stack: Stack, tmp_p
         assert lost[0] < MOST_LOST
         until(lambda: findings(stack), "doctor names it")
         (finding,) = findings(stack)
-        assert finding["found"] == "nodes/wan: 'wan0' is down, and the others carry all"
+        assert re.fullmatch(r"bond wan of host \S+ has lost a member: wan0 has no carrier", finding["found"])
         assert (finding["level"], finding["source"]) == ("warning", f"{file}:7")
         assert "'wan0' is down" in stack.cli("show", "topology", "bonded")
         until(lambda: stack.json("events", "--kind", "port.down"), "an event tells of it")
@@ -86,7 +86,7 @@ def test_a_switch_without_lacp_gets_frames_by_one_member_and_doctor_says_so(
         until_pinged("desk", OUTSIDE, "the outside answers")
         until(lambda: findings(stack), "doctor has a finding")
         (finding,) = findings(stack)
-        assert "the other switch does not negotiate LACP at 'wan0', 'wan1'" in finding["found"]
+        assert "gets no LACP from the physical switch on wan0, wan1" in finding["found"]
 
 
 @pytest.mark.alone

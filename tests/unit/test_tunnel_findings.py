@@ -43,23 +43,25 @@ def test_tunnels_that_work_are_no_finding() -> None:
 @pytest.mark.parametrize(
     ("echo", "device", "why", "remedy"),
     [
-        (SILENT, ETH1, "192.0.2.2 does not answer by 'eth1', neither BFD nor pings", "see that 'hv2' runs"),
-        (ANSWERS, ETH1, "192.0.2.2 answers pings by 'eth1', and no BFD", "let UDP port 4789 in"),
-        (SILENT, ETH1._replace(up=False), "'eth1' is down", "ip link set eth1 up"),
+        (SILENT, ETH1, "192.0.2.2 replies neither to BFD nor to pings through eth1", "host hv2 runs"),
+        (ANSWERS, ETH1, "192.0.2.2 replies to pings through eth1, but not to BFD", "Allow UDP port 4789"),
+        (ANSWERS, ETH1._replace(tap=True, mac=""), "replies to pings through eth1", "Allow UDP port 4789"),
     ],
 )
 def test_a_dead_tunnel_names_host_device_and_what_to_check(
     echo: Echo, device: Device, why: str, remedy: str
 ) -> None:
     (finding,) = found(echo, eth1=device)
-    assert finding.found.startswith("tunnels to host 'hv2' carry nothing (br-1--br-2): ")
+    assert finding.found.startswith("the tunnel from host hv1 to host hv2 is down: ")
     assert why in finding.found and remedy in finding.remedy
     assert (finding.level, finding.entity, finding.source) == ("error", "hosts/hv2", "t.yaml:4")
 
 
 def test_where_this_hosts_own_end_is_missing_that_alone_is_said() -> None:
     (finding,) = found(SILENT, eth1=ETH1._replace(addresses=frozenset()))
-    assert finding.found.startswith("no device has 192.0.2.1/24") and finding.source == "t.yaml:3"
-    assert finding.remedy == "give it one: ip address add 192.0.2.1/24 dev eth1; ip link set eth1 up"
+    assert finding.found.endswith("no device has its address 192.0.2.1/24") and finding.source == "t.yaml:3"
+    assert finding.remedy == "On host hv1, run: ip address add 192.0.2.1/24 dev eth1; ip link set eth1 up"
     (finding,) = found(SILENT, eth9=ETH1)
-    assert finding.found.startswith("there is no device 'eth1'")
+    assert finding.found.endswith("its underlay device eth1 does not exist")
+    (finding,) = found(SILENT, eth1=ETH1._replace(up=False))
+    assert "eth1 is administratively down" in finding.found and "ip link set eth1 up" in finding.remedy

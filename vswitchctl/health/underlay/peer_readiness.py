@@ -1,7 +1,7 @@
 """Ask other hosts whether their switches should reply to VLAN probes.
 
 A host has the flows that reply only if it runs a release with VLAN probes and has applied the topology. The
-intent database does not tell that, because releases with and without VLAN probes share a version number.
+intent database cannot show that, because releases with and without VLAN probes share a version number.
 """
 
 from __future__ import annotations
@@ -59,10 +59,11 @@ class PeerReadiness:
         """Return the state of each host. The state of a host that does not reply in time is empty."""
         health, parts = self._peers.ask_all(_HEALTH, hosts), self._peers.ask_all(_PARTS, hosts)
         wait([*health.values(), *parts.values()], READINESS_TIMEOUT)
-        return {host: _state(health[host], parts[host]) for host in hosts}
+        return {host: peer_state(health[host], parts[host]) for host in hosts}
 
 
-def _state(health: Future[Reply], parts: Future[Reply]) -> PeerState:
+def peer_state(health: Future[Reply], parts: Future[Reply]) -> PeerState:
+    """Return the state of a host from its replies, which may not have arrived."""
     try:
         health.result(0).content.close()
         views = map(PartView.model_validate_json, parts.result(0).lines())
