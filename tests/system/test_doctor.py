@@ -64,6 +64,7 @@ def test_a_healthy_host_and_what_each_fault_shows(stack: Stack, tmp_path: Path) 
     assert found(stack) == {}, "without topologies"
     apply_lan(stack, tmp_path / "web-acl.yaml", example())
     run("ip", "link", "add", "wan-d", "type", "veth", "peer", "name", "wan-p")
+    run("ip", "link", "set", "wan-p", "up")  # An uplink without a carrier is a fault.
     try:
         (tmp_path / "out.yaml").write_text(UPLINK)
         stack.apply(tmp_path / "out.yaml")

@@ -50,8 +50,7 @@ def test_a_device_that_was_set_down_stays_down_until_the_host_boots(stack, tmp_p
         assert not pings("desk", OUTSIDE)
 
         # A boot clears the run directory, but Open vSwitch's database still has the bond.
-        (record,) = stack.directory.rglob("uplink-devices.json")
-        record.unlink()
+        (stack.run_dir / "uplink-devices.json").unlink()
         restart_daemon(stack)
         until_pinged("desk", OUTSIDE, "the daemon has set the members up")
         wait_for_health(stack, "ok")
