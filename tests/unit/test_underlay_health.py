@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.cluster.api_errors import Reply, error_in
+from vswitchctl.errors import Unreachable
 from vswitchctl.health.other_hosts import silent_host
 from vswitchctl.health.problems import group_faults
 from vswitchctl.health.underlay.layout import layout_of
@@ -22,7 +22,7 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.link_state import LinkState
 from vswitchctl.model.state import PortKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import PartView
+from vswitchctl.model.views import PartView, Problem
 
 UP, NO_CARRIER = LinkState.UP, LinkState.NO_CARRIER
 
@@ -161,7 +161,7 @@ def replied(result):
         (b"", 2, "in-sync", (False, True)),
         (b"", 1, "in-sync", (False, False)),
         (b"", 0, "applying", (False, False)),
-        (NotFound("no such route"), 2, "in-sync", (True, False)),
+        (error_in(Problem(type="about:blank", title="Not Found", status=404)), 2, "in-sync", (True, False)),
         (Unreachable("no reply"), 2, "in-sync", (False, False)),
     ],
 )
