@@ -12,7 +12,7 @@ import typer
 from vswitchctl.cli.apply import TIMEOUT
 from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOption
 from vswitchctl.cli.common.output import console, note_line, print_json, print_table, print_text
-from vswitchctl.cli.ui import PortOption, serve_page
+from vswitchctl.cli.ui import PortOption, serve_lab_page
 from vswitchctl.errors import ApplyError, NotFound, UserError
 
 if TYPE_CHECKING:
@@ -144,11 +144,8 @@ def _run(name: str, host: str, command: list[str], more: dict[str, str]) -> int:
 @group.command()
 def ui(lab: LabArgument, port: PortOption = 0) -> None:
     """Show the lab live in a browser, as `vswitchctl ui` does for a network."""
-    from vswitchctl.lab.lab import API_SOCKET
-
     _require_root()
-    found = _find(lab)
-    serve_page(found.machine(found.plan.hosts[0]).path(API_SOCKET), port)
+    serve_lab_page(_find(lab), port)
 
 
 @group.command()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import webbrowser
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -12,12 +13,13 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import print_lines
-from vswitchctl.errors import Conflict, UserError
+from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 
 if TYPE_CHECKING:
     import httpx
 
     from vswitchctl.cli.common.remote import Remote
+    from vswitchctl.lab.lab import Lab
 
 
 CONNECT_TIMEOUT = 10.0
@@ -40,23 +42,62 @@ def ui(
 
     It is served on loopback until Ctrl-C. The link that is printed is its key: keep it to yourself.
     """
-    serve_page(context.daemon_at(ctx), port, open_browser)
-
-
-def serve_page(where: Path | Remote, port: int = 0, open_browser: bool = False) -> None:
-    """Serve the page of a daemon until Ctrl-C. Raises what that does, Conflict where the port is taken."""
-    import uvicorn
-
     from vswitchctl.cli.common.client import Client
+
+    where = context.daemon_at(ctx)
+    _require_built()
+    with Client(where) as client:
+        client.topologies()  # an error of the daemon is better read here than in the page
+    _serve(_daemon(where), port, open_browser)
+
+
+def serve_lab_page(lab: Lab, port: int) -> None:
+    """Serve the web UI of a lab until Ctrl-C, from any host whose daemon runs."""
+    import httpx
+
+    from vswitchctl.lab.lab import API_SOCKET
+    from vswitchctl.page.failover import FailoverTransport
+
+    _require_built()
+    machines = [lab.machine(host) for host in lab.plan.hosts]
+
+    def find_sockets() -> dict[str, Path]:
+        sockets = {}
+        for machine in machines:
+            with suppress(NotFound):  # The host is switched off.
+                sockets[machine.name] = machine.path(API_SOCKET)
+        return sockets
+
+    def no_daemon() -> Unreachable:
+        if not lab.directory.exists():
+            return Unreachable(f"lab {lab.name} was removed", "start it again with 'vswitchctl lab up'")
+        return Unreachable(
+            f"no host of lab {lab.name} has a running daemon",
+            f"start the hosts with 'vswitchctl lab heal {lab.name}'",
+        )
+
+    if not any("daemon" in machine.processes() for machine in machines):
+        raise no_daemon()
+    transport = FailoverTransport(find_sockets, no_daemon)
+    timeout = httpx.Timeout(CONNECT_TIMEOUT, read=READ_TIMEOUT)
+    _serve(httpx.AsyncClient(transport=transport, base_url="http://vswitchctl", timeout=timeout), port)
+
+
+def _require_built() -> None:
     from vswitchctl.page.files import NOT_BUILT, is_built
-    from vswitchctl.page.local import OPEN, local_page
 
     if not is_built():
         raise UserError("the web page is not built", NOT_BUILT.partition(": ")[2].strip())
-    with Client(where) as client:
-        client.topologies()  # an error of the daemon is better read here than in the page
+
+
+def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> None:
+    """Serve the web UI of a daemon until Ctrl-C. Raise Conflict if the port is in use."""
+    import uvicorn
+
+    from vswitchctl.page.local import OPEN, local_page
+
     key, code = secrets.token_urlsafe(24), secrets.token_urlsafe(24)
-    app = local_page(_daemon(where), key, code)
+    app = local_page(daemon, key, code)
     server = uvicorn.Server(
         uvicorn.Config(app, "127.0.0.1", port, lifespan="off", log_level="error", timeout_graceful_shutdown=1)
     )

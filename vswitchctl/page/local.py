@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, RedirectResponse, Response, StreamingResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from vswitchctl.errors import Unreachable
 from vswitchctl.page.files import Page
 
 PASSED_ON = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
@@ -64,6 +65,8 @@ class _Relay:
         )
         try:
             answer = await self._daemon.send(call, stream=True)
+        except Unreachable as error:
+            return _problem(503, error.message, error.remedy)
         except httpx.TransportError as error:
             return _problem(503, f"the daemon does not answer: {error}", "start it: sudo vswitchctl up")
         headers = _chosen(answer.headers, GIVEN_BACK) | {"Cache-Control": "no-store"}

@@ -1,0 +1,50 @@
+"""Send the web UI's requests to any one of several daemons, so that it survives the loss of a host."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import httpx
+
+from vswitchctl.errors import Unreachable
+
+
+class FailoverTransport(httpx.AsyncBaseTransport):
+    """Uses the daemon of one host until that daemon stops, and then changes to the next daemon that runs.
+
+    `find_sockets` returns the API socket of each host that is switched on. It is called for each request,
+    because the path of a socket changes when its host restarts. `no_daemon` returns the error that a request
+    raises if no daemon runs.
+    """
+
+    def __init__(
+        self, find_sockets: Callable[[], Mapping[str, Path]], no_daemon: Callable[[], Unreachable]
+    ) -> None:
+        self._find_sockets = find_sockets
+        self._no_daemon = no_daemon
+        self._current_host = ""
+        self._unused_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # The default loads all CA certificates.
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        sockets = self._find_sockets()
+        for host in sorted(sockets, key=lambda name: name != self._current_host):
+            # Without keep-alive, the transport holds nothing after the response has been closed.
+            transport = httpx.AsyncHTTPTransport(
+                uds=str(sockets[host]),
+                verify=self._unused_tls,
+                limits=httpx.Limits(max_keepalive_connections=0),
+            )
+            try:
+                response = await transport.handle_async_request(request)
+            except httpx.TransportError as error:
+                if request.method != "GET" and not isinstance(error, httpx.ConnectError):
+                    raise Unreachable(
+                        f"the daemon of host {host} stopped before it replied",
+                        "check whether the request took effect before you repeat it",
+                    ) from error
+                continue
+            self._current_host = host
+            return response
+        raise self._no_daemon()
