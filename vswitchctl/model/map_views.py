@@ -7,6 +7,14 @@ from pydantic import Field
 from vswitchctl.model.views import Status, View
 
 
+class MapInterface(View):
+    """An interface of a node, with the facts that decide which interface a path uses."""
+
+    end: str = Field(description="The name of the interface: 'web1:eth0'.")
+    network: str
+    router: str = Field("", description="The router of the network, if the network has one.")
+
+
 class MapNode(View):
     """A node of a topology, where it is now."""
 
@@ -20,13 +28,16 @@ class MapNode(View):
     macs: tuple[str, ...] = ()
     acls: tuple[str, ...] = ()
     interfaces: tuple[str, ...] = Field((), description="ends that a trace may begin and end at")
+    attachments: tuple[MapInterface, ...] = Field(
+        (), description="The network of each interface, in the order of `interfaces`."
+    )
     status: Status
     reason: str = ""
     source: str | None = Field(None, description="'file:line' that declares it, where known")
 
 
 class MapLink(View):
-    """A link between two nodes of a topology."""
+    """A link between two nodes of a topology, or the cable from an uplink to its physical LAN."""
 
     topology: str
     name: str
