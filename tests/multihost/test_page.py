@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import signal
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,13 +11,13 @@ import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
 from tests.support.api.rest import rest
+from tests.support.browser import CHROMIUM, drawn, drawn_names, lab_ui, save_screenshot, show
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.lab.traces import bridges, trace
 from vswitchctl.lab.lab import API_SOCKET
 from vswitchctl.time_scale import scaled
 
-CHROMIUM = "/usr/bin/chromium"
 NAME = "three-hosts"
 RULE = {"direction": "in", "action": "deny", "protocol": "icmp"}
 
@@ -30,13 +27,8 @@ expect.set_options(timeout=scaled(30) * 1000)
 @pytest.fixture(scope="module")
 def link(lab: Lab) -> Iterator[str]:
     """What `vswitchctl lab ui` prints."""
-    argv = [sys.executable, "-m", "vswitchctl.cli.main", "lab", "ui", lab.name]
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as server:
-        try:
-            assert server.stdout is not None
-            yield server.stdout.readline().strip()
-        finally:
-            server.send_signal(signal.SIGINT)
+    with lab_ui(lab.name) as printed_link:
+        yield printed_link
 
 
 @pytest.fixture(scope="module")
@@ -71,17 +63,6 @@ def page(link: str, blocked: int) -> Iterator[Page]:
         assert not complaints
 
 
-def drawn(page: Page, selector: str) -> list[str]:
-    """Ids of what the graph library draws, by its own selectors."""
-    found = "selector => document.querySelector('#map')._cyreg.cy.elements(selector).map(one => one.id())"
-    ids: list[str] = page.evaluate(found, selector)
-    return ids
-
-
-def show(page: Page, address: str) -> None:
-    page.evaluate("address => { location.hash = address }", address)
-
-
 @pytest.mark.default
 def test_hosts_are_drawn_with_what_is_on_them(page: Page) -> None:
     assert set(drawn(page, ".host")) == {"host:hv1", "host:hv2", "host:hv3"}
@@ -100,8 +81,21 @@ def test_a_daemon_that_ends_is_said_in_one_line_that_leads_to_its_place(page: Pa
         assert "host:hv3" in drawn(page, ".host.stale")
     finally:
         lab.ok("heal")
-    # The page asks for a diagnosis once a minute.
     expect(page.locator("#health")).not_to_contain_text("hv3", timeout=scaled(120) * 1000)
+
+
+def test_dead_tunnels_mark_the_link_of_the_host_that_is_cut_off(page: Page, lab: Lab) -> None:
+    show(page, f"node/{NAME}/fabric")
+    lab.ok("fail", "link", "hv3")
+    try:
+        expect(page.locator("#panel dl")).to_contain_text(re.compile("degraded: .*hv3"))
+        until(lambda: drawn_names(page, ".down") == {"br-3--fabric"}, "only the link of hv3 is marked")
+        expect(page.locator("#health.bad")).to_contain_text("hv3")
+        save_screenshot(page, "dead-tunnels")
+    finally:
+        lab.ok("heal")
+    expect(page.locator("#panel dl")).to_contain_text("Healthok")
+    assert not drawn(page, ".down")
 
 
 def test_a_part_of_a_mac_finds_its_endpoint(page: Page, lab: Lab) -> None:
@@ -146,7 +140,7 @@ def test_a_change_is_listed_with_the_impact_of_its_roll_back(page: Page, blocked
     show(page, "changes")
     entry = page.locator("#panel li", has_text=f"{NAME} {blocked} ")
     entry.get_by_role("button", name="What would going back change?").click()
-    expect(entry).to_contain_text("gain contact")
+    expect(entry).to_contain_text(re.compile(r"gained icmp.*red-2:eth0"))
     assert drawn(page, ".pair.gained")
     expect(entry.get_by_role("button", name=f"Roll back to {blocked}")).to_be_visible()
 
@@ -161,7 +155,7 @@ def test_an_edit_shows_findings_at_their_lines_and_pairs_that_lose_contact(page:
     text.fill(document.replace("protocol: icmp", "protocol: tcp", 1))
     expect(page.locator("#panel li", has_text="red-len")).to_have_count(0)
     page.get_by_role("button", name="What would it change?").click()
-    expect(page.locator("#panel")).to_contain_text(re.compile(r"[1-9]\d* pairs? lose it"))
+    expect(page.locator("#panel .traffic")).to_contain_text(re.compile(r"lost .*tcp.*red-2:eth0"))
     assert drawn(page, ".pair.lost") and drawn(page, ".pair.gained")
     expect(page.get_by_role("button", name="Apply")).to_be_visible()
 

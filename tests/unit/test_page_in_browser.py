@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,14 +15,15 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from tests.support.api.memory_service import Stored
 from tests.support.api.served_api import document
 from tests.support.api.served_tls import ServedTls, served_tls
+from tests.support.browser import CHROMIUM, drawn, drawn_names, save_screenshot
 from vswitchctl.model.access import Role
+from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.time_scale import scaled
 
 pytestmark = pytest.mark.default  # These tests need Chromium.
 
-CHROMIUM = "/usr/bin/chromium"
 ROOT = Path(__file__).parents[2]
 NAME = "three-hosts"
 DOCUMENT: dict[str, Any] = yaml.safe_load((ROOT / f"topologies/{NAME}.yaml").read_text())
@@ -194,3 +196,102 @@ def test_a_click_lists_a_folded_host_and_a_double_click_unfolds_it(browser: Brow
     page.mouse.dblclick(*place)
     page.wait_for_function(f"() => {host}.hasClass('box')")
     assert page.evaluate(f"{host}.renderedPosition()") == pytest.approx(at)
+
+
+def fault(kind: str, entity: str, reason: str, **fields: Any) -> HealthView:
+    defaults = {"host": "hv1", "name": "part", "health": Health.DOWN, "remedy": "Repair it.", "cause": reason}
+    return HealthView(topology=NAME, kind=kind, entity=entity, reason=reason, **defaults | fields)
+
+
+def opened_healthy(browser: Browser, api: ServedTls) -> Page:
+    """Open the web UI of a topology that needs no other host than the one that serves it."""
+    topology = Topology.model_validate({"name": NAME, "nodes": {"br-1": {"kind": "bridge"}}})
+    api.service.all[NAME] = Stored(TopologyDocument(topology=topology), 1)
+    page = opened(browser, api)
+    expect(page.locator("#health")).to_contain_text("All is well")
+    return page
+
+
+def test_a_tenant_sees_the_faults_of_its_own_parts_only(browser: Browser, api: ServedTls) -> None:
+    page = opened(browser, api, "trouble", tenant="red")
+    expect(page.locator("#health")).to_contain_text("No fault found in your")
+    reason = "<img src=x> has not requested its lease"
+    api.service.health_views = (
+        fault("vm-interface", "interfaces/red-1:eth0", reason),
+        fault("vm-interface", "interfaces/blue-1:eth0", "blue-1 has a wrong address"),
+    )
+    expect(page.locator("#health.bad")).to_have_text(reason)
+    expect(page.locator("#panel li")).to_have_text([f"down: {reason}Repair it.Show it"])
+    assert drawn_names(page, ".down") == {"red-1"}
+    page.get_by_role("button", name="Show it").click()
+    expect(page.locator("#panel dl")).to_contain_text(f"down: {reason}Repair it.")
+    assert not page.locator("#panel img, #health img").count()
+    api.service.health_views = ()
+    expect(page.locator("#health")).to_have_class(re.compile(r"^health ?$"))
+    assert not drawn_names(page, ".down")
+
+
+def test_dead_tunnels_mark_the_link_of_the_host_that_is_cut_off(browser: Browser, api: ServedTls) -> None:
+    tunnels = [
+        fault("tunnel", f"hosts/{peer}", f"{host} lost {peer}", host=host, name=peer)
+        for other in ("hv1", "hv2")
+        for host, peer in ((other, "hv3"), ("hv3", other))
+    ]
+    page = opened(browser, api)
+    page.route("**/health?*", lambda route: route.fulfill(json=[view.model_dump() for view in tunnels]))
+    expect(page.locator("#health.bad")).to_contain_text("lost hv3")
+    assert drawn_names(page, ".down") == {"br-3--fabric"}
+    assert drawn_names(page, ".degraded") == {"br-3", "fabric"}
+    page.locator("#fold").click()
+    assert drawn(page, "edge.down") == [f"host:hv3--{NAME}/fabric"]
+
+
+def test_a_missing_vlan_marks_the_cable_of_the_host_that_lacks_it(browser: Browser, api: ServedTls) -> None:
+    site = {**yaml.safe_load((ROOT / "topologies/site.yaml").read_text()), "name": NAME}
+    api.service.all[NAME] = Stored(TopologyDocument(topology=Topology.model_validate(site)), 1)
+    vlans = [
+        fault("vlan", f"nodes/rack-br-{host}", "VLAN 102 is missing", host=host, name=f"102 to {peer}")
+        for other in ("hv1", "hv3")
+        for host, peer in ((other, "hv2"), ("hv2", other))
+    ]
+    page = opened(browser, api, f"node/{NAME}/rack")
+    page.route("**/health?*", lambda route: route.fulfill(json=[view.model_dump() for view in vlans]))
+    expect(page.locator("#panel dl")).to_contain_text("degraded: VLAN 102 is missing")
+    assert drawn_names(page, ".down") == {"rack--rack-br-hv2"}
+    assert drawn_names(page, ".degraded") == {"rack", "rack-br-hv2"}
+
+
+def test_the_header_does_not_look_fine_while_the_health_is_unknown(browser: Browser, api: ServedTls) -> None:
+    page = opened_healthy(browser, api)
+    page.route("**/health?*", lambda route: route.fulfill(status=503, json={"detail": "overloaded"}))
+    expect(page.locator("#health.bad")).to_have_text("The health is unknown: overloaded")
+    page.route("**/health?*", lambda route: route.fulfill(status=404, json={"detail": "no such route"}))
+    expect(page.locator("#health.unknown")).to_contain_text("too old to report the health")
+
+
+def test_the_status_is_requested_less_often_than_the_health(browser: Browser, api: ServedTls) -> None:
+    page = opened_healthy(browser, api)
+    urls: list[str] = []
+    page.on("request", lambda request: urls.append(request.url))
+    for _ in range(3):
+        page.wait_for_event("request", lambda request: "/health?" in request.url)
+    assert not [url for url in urls if url.endswith(("/status", "/doctor"))]
+    with page.expect_request("**/status"):
+        api.service.health_views = (fault("dhcp", "networks/red-lan", "dnsmasq is stopped"),)
+    expect(page.locator("#health.bad")).to_contain_text("dnsmasq is stopped")
+    assert drawn_names(page, ".degraded") == {"host:hv1"}
+
+
+def test_a_note_is_shown_and_does_not_prevent_a_plan(browser: Browser, api: ServedTls) -> None:
+    page = opened(browser, api, f"edit/{NAME}", role=Role.OPERATOR)
+    expect(page.locator("textarea")).not_to_have_value("")
+    unused_acl = {"unused": [{"direction": "in", "action": "allow"}]}
+    page.locator("textarea").fill(
+        yaml.safe_dump({"name": "small", "nodes": {"br0": {"kind": "bridge"}}, "acls": unused_acl})
+    )
+    page.get_by_role("button", name="What would it change?").click()
+    expect(page.get_by_role("button", name="Apply")).to_be_visible()
+    note = page.locator("#panel button.item", has_text="note: ")
+    expect(note).to_contain_text("unused")
+    expect(note).not_to_have_class(re.compile("bad|warn"))
+    save_screenshot(page, "note")

@@ -2,7 +2,8 @@ import js from "@eslint/js";
 
 const browser = ["document", "window", "fetch", "localStorage", "sessionStorage", "location", "history", "matchMedia",
   "getComputedStyle", "setTimeout", "clearTimeout", "setInterval", "clearInterval", "TextDecoder", "TextDecoderStream",
-  "AbortController", "AbortSignal", "URLSearchParams", "URL", "confirm", "performance", "requestAnimationFrame", "console"];
+  "AbortController", "AbortSignal", "URLSearchParams", "URL", "confirm", "performance", "requestAnimationFrame", "console",
+  "Event", "EventTarget"];
 
 export default [
   { ignores: ["static/vendor/**", "node_modules/**"] },

@@ -43,7 +43,9 @@ export function storeKey(key) {
  */
 export async function send(path, { method = "GET", query = {}, body, etag, signal, headers = {} } = {}) {
   const asked = new URLSearchParams();
-  for (const [name, value] of Object.entries(query)) if (value !== undefined) asked.append(name, String(value));
+  for (const [name, value] of Object.entries(query)) {
+    for (const part of value === undefined ? [] : [value].flat()) asked.append(name, String(part));
+  }
   const given = { Accept: "application/json", ...headers, Authorization: `Bearer ${storedKey()}` };
   if (body !== undefined) Object.assign(given, { "Content-Type": "application/json" });
   if (etag) Object.assign(given, { "If-Match": etag });

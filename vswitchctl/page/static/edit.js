@@ -7,6 +7,9 @@ import { impact } from "./impact.js";
 const CHECK_MS = 500;
 const APPLY_SECONDS = 120;
 
+/** A note has no color, because it needs no action. */
+const SEVERITY_CLASSES = /** @type {Record<string, string>} */ ({ error: "bad", warning: "warn" });
+
 /** Text that is not applied yet, by topology: it outlives a look at another panel. */
 const drafts = /** @type {Map<string, { file: string, text: string }>} */ (new Map());
 
@@ -68,8 +71,9 @@ export async function edit(context, name = "") {
   /** Show each finding, with a way to its line. */
   async function check() {
     const read = await get("/topologies:read", { method: "POST", body: { text: text.value, file }, signal });
-    fill(findings, read.findings.map((/** @type {Finding} */ one) => element("li", {},
-      element("button", { class: `item ${one.severity === "error" ? "bad" : "warn"}`, onclick: () => line(one.line) }, `Line ${one.line}: ${one.message}`),
+    fill(findings, [...read.findings, ...(read.notes ?? [])].map((/** @type {Finding} */ one) => element("li", {},
+      element("button", { class: `item ${SEVERITY_CLASSES[one.severity] ?? ""}`, onclick: () => line(one.line) },
+        `Line ${one.line}: ${one.severity}: ${one.message}`),
       element("div", { class: "soft" }, one.remedy))));
     return read.document;
   }

@@ -2,10 +2,20 @@
 
 import { ApiError, get } from "./api.js";
 import { count, element, fill, rate } from "./dom.js";
+import { partsOfNode, worstHealth } from "./faults.js";
 import { ENDPOINTS, IN_SYNC, search } from "./network.js";
 
 const SHOWN = 200;
 const RATES_MS = 3000;
+
+/** The kinds of parts whose health belongs to each kind of node. */
+const PART_KINDS = /** @type {Record<string, string[]>} */ ({
+  vm: ["vm-interface"],
+  bridge: ["switch"],
+  uplink: ["uplink", "bond", "vlan"],
+  lan: ["uplink", "bond", "vlan"],
+  overlay: ["tunnel"],
+});
 
 /** @typedef {import("./main.js").Context} Context */
 /** @typedef {import("./network.js").MapNode} MapNode */
@@ -14,7 +24,8 @@ const RATES_MS = 3000;
  * @param {Context} context
  * @param {string} text
  */
-export function find({ network, panel, go }, text = "") {
+export function find({ network, health, panel, go }, text = "") {
+  const namedHost = network.hosts.find((host) => host.name === text);
   const found = search(network, text);
   const hosts = Map.groupBy(found.slice(0, SHOWN), (node) => node.host);
   const lists = [...hosts].flatMap(([host, nodes]) => [
@@ -23,9 +34,67 @@ export function find({ network, panel, go }, text = "") {
   ]);
   fill(panel, [
     element("h2", {}, text ? `${count(found.length, "match").replace("matchs", "matches")} for “${text}”` : count(found.length, "node")),
+    namedHost && element("dl", {},
+      element("dt", {}, "Sync status"), element("dd", {}, syncStatus(namedHost)),
+      element("dt", {}, "Health"), element("dd", {}, hostHealth(namedHost, network, health))),
     ...lists,
     found.length > SHOWN && element("p", { class: "soft" }, `${found.length - SHOWN} more: type a part of the name`),
   ]);
+}
+
+/** @param {{ status: string, reason: string }} hostOrNode */
+function syncStatus({ status, reason }) {
+  return status === IN_SYNC ? "in sync" : element("span", { class: "bad" }, `${status}: ${reason}`);
+}
+
+/**
+ * Describe the faults of a host and of everything on it.
+ * @param {import("./network.js").MapHost} host
+ * @param {import("./network.js").Network} network
+ * @param {import("./health.js").Health} health
+ */
+function hostHealth(host, network, health) {
+  const faults = [...host.faults, ...health.faults.filter((fault) => fault.host === host.name)];
+  if (faults.length) return describeParts(faults);
+  const nodeFaults = (network.onHost.get(host.name) ?? []).flatMap((node) => node.faults);
+  if (nodeFaults.length) return describeParts(nodeFaults);
+  return health.state === "known" && !health.isTenant && !host.name.includes(":") ? "no fault" : "not known";
+}
+
+/**
+ * Describe the health of some parts, each with its reason and its remedy.
+ * @param {import("./faults.js").Part[]} parts
+ */
+function describeParts(parts) {
+  const distinctParts = new Map(parts.map((part) => [part.reason || part.health, part]));
+  return [...distinctParts.values()].map((part) => element("div", {},
+    element("span", { class: healthClass(part.health) }, part.health), part.reason && `: ${part.reason}`,
+    part.remedy && element("div", { class: "soft" }, part.remedy)));
+}
+
+/**
+ * Return the class that colors a health.
+ * @param {string} health
+ */
+export function healthClass(health) {
+  return { down: "bad", degraded: "warn", unknown: "warn", ok: "good" }[health] ?? "";
+}
+
+/**
+ * Describe the health of a node. The web UI polls only the faults, so this function requests the other parts.
+ * @param {MapNode} node
+ * @param {Context} context
+ */
+async function nodeHealth(node, { network, health, signal }) {
+  const hostFaults = network.hosts.find((host) => host.name === node.host)?.faults ?? [];
+  const faults = [...node.faults, ...hostFaults.filter((fault) => fault.kind === "host" && fault.health === "down")];
+  if (faults.length) return describeParts(faults);
+  if (!PART_KINDS[node.kind]) return ["not checked for this kind of node"];
+  const host = node.host && !node.host.includes(":") && !health.isTenant ? node.host : undefined;
+  const parts = await get("/health", { query: { kind: PART_KINDS[node.kind], host }, signal }).catch((error) => error);
+  if (parts instanceof Error) return [`not known: ${parts.message}`];
+  const ownParts = partsOfNode(network, node, parts);
+  return ownParts.length ? describeParts(ownParts) : ["not checked"];
 }
 
 /**
@@ -35,8 +104,10 @@ export function find({ network, panel, go }, text = "") {
  */
 export function item(node, go) {
   const state = node.status === IN_SYNC ? null : element("span", { class: "bad" }, ` ${node.status}`);
+  const health = worstHealth(node.faults);
+  const fault = health && element("span", { class: healthClass(health) }, ` ${health}`);
   const about = [node.kind, node.tenant, ...node.addresses].filter(Boolean).join(" · ");
-  return element("button", { class: "item", onclick: () => go(`node/${node.id}`) }, node.name, state, element("div", { class: "soft" }, about));
+  return element("button", { class: "item", onclick: () => go(`node/${node.id}`) }, node.name, state, fault, element("div", { class: "soft" }, about));
 }
 
 /**
@@ -44,14 +115,18 @@ export function item(node, go) {
  * @param {string} topology
  * @param {string} name
  */
-export async function node({ network, map, panel, signal, go }, topology, name) {
+export async function node(context, topology, name) {
+  const { network, map, panel, signal, go } = context;
   const id = `${topology}/${name}`;
   const found = network.byId.get(id);
   if (!found) return fill(panel, [element("p", {}, `There is no node ${id}.`)]);
   map.select(id);
   const rates = element("dd", {}, "…");
+  const health = element("div", {}, "…");
+  void nodeHealth(found, context).then((description) => fill(health, description));
   const lines = /** @type {[string, string | Node][]} */ ([
-    ["Status", found.status === IN_SYNC ? "in sync" : element("span", { class: "bad" }, `${found.status}: ${found.reason}`)],
+    ["Sync status", syncStatus(found)],
+    ["Health", health],
     ["Host", found.host],
     ["Tenant", found.tenant],
     ["Network", found.networks.join(", ")],

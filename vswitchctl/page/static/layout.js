@@ -10,6 +10,9 @@ const STEP = 90;
 const ROW = 70;
 const GAP = 80;
 
+/** Up to this many hosts stand in one row, so that their links to a LAN or an overlay cross no other host. */
+const MAX_SINGLE_ROW = 4;
+
 const BRIDGES = new Set(["bridge", "linux-bridge"]);
 
 /** Length of the side of a dot, which stands for a machine of a folded host, with the gap to the next one. */
@@ -37,7 +40,8 @@ export function layout(network, folded) {
   const positions = /** @type {Map<string, Position>} */ (new Map());
   const blocks = network.hosts.map(({ name }) => (folded.has(name) ? foldedBlock(name, network) : block(name, network)));
   const spanning = network.onHost.get("") ?? [];
-  const width = Math.max(...blocks.map((one) => one.width), Math.sqrt(blocks.reduce((sum, one) => sum + one.area, 0)) * 1.3);
+  const squareWidth = Math.max(...blocks.map((one) => one.width), Math.sqrt(blocks.reduce((sum, one) => sum + one.area, 0)) * 1.3);
+  const width = spanning.length && blocks.length <= MAX_SINGLE_ROW ? Infinity : squareWidth;
   let [x, y, height] = [0, spanning.length ? ROW * 2 : 0, 0];
   let widest = 0;
   for (const one of blocks) {
@@ -81,19 +85,25 @@ function block(host, network) {
   let height = ROW;
   // Every other bridge stands higher: links between those that are no neighbours in the row show.
   const raised = bridges.length > 2 ? ROW / 2 : 0;
+  // An uplink to a LAN stands above its bridge, because the LAN stands above the hosts.
+  const leadsToLan = (/** @type {MapNode} */ node) =>
+    node.kind === "uplink" && [...(network.neighbours.get(node.id) ?? [])].some((id) => network.byId.get(id)?.kind === "lan");
+  const top = nodes.some(leadsToLan) ? ROW : 0;
   for (const [number, bridge] of [...bridges, null].entries()) {
-    const below = nodes.filter(
+    const linked = nodes.filter(
       (node) => !placed.has(node.id) && (!bridge || network.neighbours.get(bridge.id)?.has(node.id)),
     );
-    if (!bridge && !below.length) continue;
-    const columns = Math.max(1, Math.min(below.length, Math.ceil(Math.sqrt(below.length * 1.5))));
+    if (!bridge && !linked.length) continue;
+    for (const node of linked) placed.add(node.id);
+    const [above, below] = [linked.filter(leadsToLan), linked.filter((node) => !leadsToLan(node))];
+    const columns = Math.max(1, above.length, Math.min(below.length, Math.ceil(Math.sqrt(below.length * 1.5))));
+    above.forEach((node, index) => positions.set(node.id, { x: x + (index + (columns - above.length) / 2) * STEP, y: -raised }));
     below.forEach((node, index) => {
-      placed.add(node.id);
-      positions.set(node.id, { x: x + (index % columns) * STEP, y: ROW * (1 + Math.floor(index / columns)) });
+      positions.set(node.id, { x: x + (index % columns) * STEP, y: top + ROW * (1 + Math.floor(index / columns)) });
     });
-    if (bridge) positions.set(bridge.id, { x: x + ((columns - 1) * STEP) / 2, y: -raised * (number % 2) });
+    if (bridge) positions.set(bridge.id, { x: x + ((columns - 1) * STEP) / 2, y: top - raised * (number % 2) });
     x += columns * STEP;
-    height = Math.max(height, ROW * (1 + Math.ceil(below.length / columns)));
+    height = Math.max(height, top + ROW * (1 + Math.ceil(below.length / columns)));
   }
   const width = Math.max(x, STEP);
   return { positions, width, height, gap: GAP, area: (width + GAP) * (height + GAP) };

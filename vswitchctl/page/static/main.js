@@ -7,12 +7,13 @@ import { drops } from "./drops.js";
 import { edit } from "./edit.js";
 import { EventLog, events } from "./events.js";
 import { find, node } from "./find.js";
+import { Health } from "./health.js";
 import { follow } from "./live.js";
 import { NetworkMap } from "./map.js";
 import { network } from "./network.js";
 import { path } from "./path.js";
 import { read as readNetwork } from "./reading.js";
-import { Health, trouble } from "./trouble.js";
+import { showSummary, trouble } from "./trouble.js";
 
 /**
  * What panels work with. `signal` ends when another panel is shown.
@@ -38,7 +39,6 @@ const REDRAW = /^(port|link|bridge|member|drift|operation\.(ended|failed)|domain
 
 const REDRAW_MS = 400;
 const RATES_MS = 4000;
-const DIAGNOSE_MS = 60000;
 
 /** Bytes per second from which a link shows its traffic. */
 const RATE_MIN = 100;
@@ -55,10 +55,12 @@ const FOLLOWING = new Set(["find", "trouble", "node"]);
 const panel = byId("panel");
 const search = /** @type {HTMLInputElement} */ (byId("search"));
 const map = new NetworkMap(byId("map"), (id) => go(id.startsWith("host:") ? `find/${id.slice(5)}` : `node/${id}`));
-const health = new Health(byId("health"));
+const health = new Health();
 const log = new EventLog();
 /** @type {import("./network.js").Network | undefined} */
 let known;
+/** @type {import("./reading.js").Answers | undefined} */
+let answers;
 let shown = new AbortController();
 let drawn = "";
 let read = new Date();
@@ -104,35 +106,40 @@ function fillPanel() {
 
 /** Read the network again, and draw what differs. */
 async function load() {
-  const [drawing, hosts] = await readNetwork();
+  answers = await readNetwork();
   read = new Date();
-  own = drawing.host;
-  const text = JSON.stringify([drawing, hosts]);
+  own = answers[0].host;
+  draw();
+}
+
+/** Draw the network with its faults, if either has changed. */
+function draw() {
+  if (!answers) return;
+  const text = JSON.stringify([answers, health.faults]);
   if (text === drawn) return;
   drawn = text;
   const first = !known;
-  known = network(drawing, hosts);
+  known = network(...answers, health.faults);
   map.show(known);
-  health.update(known);
+  health.setNetwork(known);
   const tenants = [...new Set(known.nodes.map((one) => one.tenant).filter(Boolean))].sort();
   const choice = /** @type {HTMLSelectElement} */ (byId("tenant"));
   fill(choice, ["", ...tenants].map((name) => element("option", { value: name, selected: name === map.tenant }, name || "All tenants")));
+  showHealth();
   if (first) show();
   else renewPanel(FOLLOWING);
 }
 
 /**
- * Fill the panel anew if it is one of these, and not while the keyboard's focus is in it.
+ * Fill the panel anew if it is one of these, and not while the keyboard's focus is on one of its controls.
  * @param {Set<string>} names
  */
 function renewPanel(names) {
-  if (names.has(place().chosen) && !panel.matches(":focus-within")) fillPanel();
+  if (names.has(place().chosen) && !panel.querySelector(":focus")) fillPanel();
 }
 
-async function diagnose() {
-  await health.diagnose();
-  renewPanel(new Set(["trouble"]));
-  window.setTimeout(() => void diagnose(), DIAGNOSE_MS);
+function showHealth() {
+  if (known) showSummary(byId("health"), known, health);
 }
 
 /** Traffic on each link, while the page is looked at. */
@@ -223,7 +230,7 @@ async function start() {
   problems.network = "";
   showState();
   await new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve))); // the picture comes first
-  void diagnose();
+  void health.watch();
   void watchHosts();
   void showRates();
   void follow((event) => {
@@ -240,6 +247,11 @@ async function start() {
 const tabs = Object.entries(PANELS).filter(([, { title }]) => title);
 fill(byId("tabs"), tabs.map(([name, { title }]) => element("button", { id: `tab-${name}`, role: "tab", onclick: () => go(name) }, title)));
 byId("health").addEventListener("click", () => go("trouble"));
+health.addEventListener("change", () => {
+  draw();
+  showHealth();
+  renewPanel(new Set(["trouble"]));
+});
 byId("fit").addEventListener("click", () => map.fit());
 byId("fold").addEventListener("click", () => map.toggleAll());
 byId("tenant").addEventListener("change", (event) => map.only(/** @type {HTMLSelectElement} */ (event.target).value));

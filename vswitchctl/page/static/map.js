@@ -1,20 +1,29 @@
 /** The map: the network drawn by Cytoscape, its selection, folded hosts, and highlights. */
 
 import cytoscape from "./vendor/cytoscape.js";
+import { worstHealth } from "./faults.js";
 import { DOT, dots as dotsOf, layout } from "./layout.js";
+import { colors, style, themed } from "./map_style.js";
 import { ENDPOINTS, IN_SYNC } from "./network.js";
 
 /** @typedef {import("./network.js").Network} Network */
 /** @typedef {import("./network.js").MapNode} MapNode */
-/** @typedef {{ a: string, b: string, gained: boolean }} Pair */
+/** @typedef {{ a: string, b: string, gained: boolean, traffic: string }} Pair */
+
+/** The id of the node that stands for everything beyond the NAT of a router. The map shows it only with a plan. */
+export const OUTSIDE = "outside";
+
+/** The label of an arrow has at most this many characters. The panel lists the complete text. */
+const MAX_LABEL_LENGTH = 40;
+
+/** The arrows to one node bend by different multiples of this distance, so that no arrow covers another. */
+const BEND_STEP = 50;
+const MAX_BEND_STEPS = 8;
 
 const MOVED = "vswitchctl.positions";
 
 /** Hosts are folded at first where there are more nodes: a dot for each machine says more then than names. */
 const FOLD_ABOVE = 300;
-
-/** That of the page, which the browser has found already when the map is drawn. */
-const FONT = "system-ui, sans-serif";
 
 /** Classes of what a panel has marked. */
 const HIGHLIGHTS = ["path", "blocked", "dim", "selected"];
@@ -28,7 +37,9 @@ const SHAPES = /** @type {Record<string, string>} */ ({
 });
 
 /** Attention by status, which tells more than a color: a mark stands before the name, too. */
-const MARKS = /** @type {Record<string, string>} */ ({ failed: "✖ ", stale: "? ", pending: "… ", bypasses: "⚠ ", applying: "⟳ " });
+const MARKS = /** @type {Record<string, string>} */ ({
+  failed: "✖ ", stale: "? ", pending: "… ", bypasses: "⚠ ", applying: "⟳ ", down: "✖ ", degraded: "⚠ ", unknown: "? ",
+});
 
 export class NetworkMap {
   /**
@@ -124,9 +135,9 @@ export class NetworkMap {
     const found = [];
     for (const host of network.hosts) {
       const inside = (network.onHost.get(host.name) ?? []).filter(isShown);
-      const failed = inside.filter((node) => node.status !== IN_SYNC);
+      const failed = inside.filter(isInTrouble);
       const isFolded = folded.has(host.name);
-      const status = host.status !== IN_SYNC ? host.status : isFolded && failed.length ? failed[0].status : IN_SYNC;
+      const states = [host, ...(isFolded ? failed : [])].flatMap(stateClasses);
       const endpoints = inside.filter((node) => ENDPOINTS.has(node.kind));
       const machines = endpoints.length;
       const label = isFolded ? `${host.name} · ${machines}${failed.length ? ` · ${failed.length} ✖` : ""}` : host.name;
@@ -135,34 +146,36 @@ export class NetworkMap {
       const dots = isFolded ? drawDots(endpoints) : { size: 0, image: undefined };
       const data = {
         id: `host:${host.name}`,
-        label: (MARKS[host.status] ?? "") + label,
+        label: mark(host) + label,
         width: isFolded ? dots.size : box.width,
         height: isFolded ? dots.size : box.height,
         image: dots.image,
         machines,
       };
       const position = (isFolded && this.moved[data.id]) || box;
-      found.push({ group: "nodes", data, classes: ["host", isFolded ? "folded" : "box", status], position: { x: position.x, y: position.y } });
+      found.push({ group: "nodes", data, classes: ["host", isFolded ? "folded" : "box", ...new Set(states)], position: { x: position.x, y: position.y } });
     }
     for (const node of shown) {
       if (folded.has(node.host)) continue;
       const data = {
         id: node.id,
-        label: (MARKS[node.status] ?? "") + node.name,
+        label: mark(node) + node.name,
         shape: SHAPES[node.kind] ?? "ellipse",
         host: node.host,
       };
       const position = this.moved[node.id] ?? positions.get(node.id);
-      found.push({ group: "nodes", data, classes: [node.kind, node.status, `tenant-${shade(node.tenant)}`], position });
+      found.push({ group: "nodes", data, classes: [node.kind, ...stateClasses(node), `tenant-${shade(node.tenant)}`], position });
     }
-    const joined = new Set();
+    const joined = /** @type {Map<string, string[]>} */ (new Map());
     for (const link of network.links) {
       if (!ids.has(link.a) || !ids.has(link.b)) continue;
       const [source, target] = [this.drawn(link.a), this.drawn(link.b)].sort();
       const id = source === link.a || target === link.a || source === link.b ? link.id : `${source}--${target}`;
-      if (source === target || joined.has(id)) continue;
-      joined.add(id);
-      found.push({ group: "edges", data: { id, source, target, label: "" }, classes: [link.status] });
+      if (source === target) continue;
+      const classes = joined.get(id) ?? [];
+      if (!joined.has(id)) found.push({ group: "edges", data: { id, source, target, label: "" }, classes });
+      joined.set(id, classes);
+      classes.push(...stateClasses(link)); // One line can stand for several links of a folded host.
     }
     return found;
   }
@@ -228,16 +241,17 @@ export class NetworkMap {
   /**
    * Light up the path of a packet, in its order; all else is dimmed.
    * @param {string[]} ids
+   * @param {string[]} links the ids of the links that the packet crosses
    * @param {string | undefined} blocked the node where it ends
    */
-  path(ids, blocked) {
+  path(ids, links, blocked) {
     this.clear();
     for (const id of ids) {
       const host = this.network?.byId.get(id)?.host ?? "";
       if (this.folded?.has(host)) this.toggle(host);
     }
     const nodes = ids.reduce((all, id) => all.union(this.cy.getElementById(id)), this.cy.collection());
-    const edges = nodes.edgesWith(nodes);
+    const edges = nodes.edgesWith(nodes).filter((edge) => links.includes(edge.id()));
     this.cy.elements().not(nodes).not(edges).not(".box").addClass("dim");
     nodes.union(edges).addClass("path");
     if (blocked) this.cy.getElementById(blocked).addClass("blocked");
@@ -247,27 +261,56 @@ export class NetworkMap {
   }
 
   /**
-   * Draw pairs of endpoints that would gain or lose contact.
+   * Draw an arrow for the traffic that a pair of endpoints would gain, and another arrow for the traffic that it would lose.
    * @param {Pair[]} pairs
    */
   pairs(pairs) {
     this.clear();
-    const known = pairs
-      .map(({ a, b, gained }) => ({ a: this.drawn(a), b: this.drawn(b), gained }))
-      .filter(({ a, b }) => [a, b].every((id) => this.cy.getElementById(id).nonempty()));
-    this.cy.add(
-      known.map(({ a, b, gained }, index) => ({
-        group: "edges",
-        data: { id: `pair-${index}`, source: a, target: b, label: gained ? "gained" : "lost" },
-        classes: ["pair", gained ? "gained" : "lost"],
-      })),
-    );
+    const isDrawn = (/** @type {string} */ id) => id === OUTSIDE || this.cy.getElementById(id).nonempty();
+    const drawable = pairs.map((pair) => ({ ...pair, a: this.drawn(pair.a), b: this.drawn(pair.b) })).filter(({ a, b }) => isDrawn(a) && isDrawn(b));
+    if (drawable.some(({ a, b }) => a === OUTSIDE || b === OUTSIDE)) {
+      const box = this.cy.nodes().boundingBox();
+      const position = { x: (box.x1 + box.x2) / 2, y: box.y2 + 3 * BEND_STEP };
+      this.cy.add({ group: "nodes", data: { id: OUTSIDE, label: "outside", shape: SHAPES.lan }, classes: ["pair", "lan"], position });
+    }
+    const arrowCounts = /** @type {Map<string, number>} */ (new Map());
+    const arrows = Map.groupBy(drawable.toSorted((x, y) => x.a.localeCompare(y.a)), ({ a, b, gained }) => JSON.stringify([a, b, gained]));
+    this.cy.add([...arrows.values()].map((similarPairs, index) => {
+      const { a, b, gained } = similarPairs[0];
+      const number = ((arrowCounts.get(b) ?? 0) % MAX_BEND_STEPS) + 1;
+      arrowCounts.set(b, number);
+      const change = gained ? "gained" : "lost";
+      const text = `${change}: ${[...new Set(similarPairs.map((pair) => pair.traffic))].join("; ")}`;
+      const label = text.length > MAX_LABEL_LENGTH ? `${text.slice(0, MAX_LABEL_LENGTH - 1)}…` : text;
+      return { group: "edges", data: { id: `pair-${index}`, source: a, target: b, label, bend: number * BEND_STEP }, classes: ["pair", change] };
+    }));
+    if (arrows.size) this.fit();
   }
 
   /** @param {Map<string, string>} rates link -> text */
   rates(rates) {
     this.cy.batch(() => this.cy.edges(":not(.pair)").forEach((edge) => void edge.data("label", rates.get(edge.id()) ?? "")));
   }
+}
+
+/** @typedef {{ status: string, faults: import("./faults.js").Part[] }} Element A host, a node or a link. */
+
+/** @param {Element} element */
+function isInTrouble(element) {
+  return element.status !== IN_SYNC || element.faults.length > 0;
+}
+
+/**
+ * Return the classes that show the sync status and the health of an element.
+ * @param {Element} element
+ */
+function stateClasses(element) {
+  return [element.status, worstHealth(element.faults)].filter(Boolean);
+}
+
+/** @param {Element} element */
+function mark(element) {
+  return MARKS[worstHealth(element.faults)] ?? MARKS[element.status] ?? "";
 }
 
 /**
@@ -281,7 +324,7 @@ function drawDots(machines) {
   const lines = /** @type {{ color: string, x: number, y: number, length: number }[]} */ ([]);
   machines.forEach((node, index) => {
     const [column, row] = [index % columns, Math.floor(index / columns)];
-    const color = themed(node.status === IN_SYNC ? `tenant-${shade(node.tenant)}` : "bad");
+    const color = themed(isInTrouble(node) ? "bad" : `tenant-${shade(node.tenant)}`);
     const last = lines.at(-1);
     if (column && last?.color === color) last.length += DOT;
     else lines.push({ color, x: column * DOT + 4, y: (row + 1) * DOT, length: DOT });
@@ -290,19 +333,6 @@ function drawDots(machines) {
   const dashes = `stroke-width="${DOT - 1.5}" stroke-dasharray="${DOT - 1.5} 1.5"`;
   const svg = `<svg xmlns="http://www.w3.org/2000/svg" width="${side}" height="${side}"><g ${dashes}>${paths.join("")}</g></svg>`;
   return { size, image: `data:image/svg+xml,${encodeURIComponent(svg)}` };
-}
-
-/** @type {Map<string, string>} colors of the page's theme by name: to compute them takes time for each dot */
-const colors = new Map();
-
-/**
- * A color of the page's theme.
- * @param {string} name
- */
-function themed(name) {
-  const found = colors.get(name) ?? getComputedStyle(document.documentElement).getPropertyValue(`--${name === "tenant-0" ? "node" : name}`).trim();
-  colors.set(name, found);
-  return found;
 }
 
 /**
@@ -324,59 +354,4 @@ function shade(tenant) {
   let hash = 0;
   for (const letter of tenant) hash = (hash * 31 + letter.charCodeAt(0)) % 9973;
   return tenant ? 1 + (hash % 6) : 0;
-}
-
-/** The map's style, in the colors of the page's theme. */
-function style() {
-  const color = themed;
-  const tenants = [1, 2, 3, 4, 5, 6].map((number) => ({
-    selector: `.tenant-${number}`,
-    style: { "background-color": color(`tenant-${number}`) },
-  }));
-  const statuses = ["failed", "stale"].map((status) => [status, color("bad")]);
-  const warnings = ["pending", "bypasses", "applying"].map((status) => [status, color("warn")]);
-  return /** @type {import("cytoscape").StylesheetJson} */ ([
-    {
-      selector: "node",
-      style: {
-        label: "data(label)", shape: "data(shape)", width: 34, height: 26, "font-size": 12, color: color("text"),
-        "background-color": color("node"), "border-width": 1.5, "border-color": color("line"), "text-valign": "bottom",
-        "text-margin-y": 4, "min-zoomed-font-size": 7, "font-family": FONT, "z-index-compare": "manual", "z-index": 2,
-      },
-    },
-    { selector: ".bridge, .linux-bridge", style: { width: 60, height: 22, "background-color": color("bridge") } },
-    { selector: ".lan, .overlay", style: { width: 90, height: 30, "background-color": color("bridge") } },
-    ...tenants,
-    {
-      selector: ".host",
-      style: {
-        shape: "round-rectangle", "background-color": color("host"), "border-color": color("line"), "font-size": 15,
-        "font-weight": "bold", "text-valign": "top", "text-margin-y": -4, width: "data(width)", height: "data(height)",
-        "z-index-compare": "manual", "z-index": 0,
-      },
-    },
-    {
-      selector: ".folded",
-      style: { "text-valign": "bottom", "text-margin-y": 4, "background-image": "data(image)", "background-fit": "contain", "z-index": 2 },
-    },
-    {
-      selector: "edge",
-      style: {
-        "z-index-compare": "manual", "z-index": 1, events: "no",
-        width: 1.5, "line-color": color("line"), "curve-style": "haystack", label: "data(label)", "font-size": 9,
-        "font-family": FONT, color: color("text"), "text-background-color": color("back"), "text-background-opacity": 0.8, "min-zoomed-font-size": 7,
-      },
-    },
-    ...[...statuses, ...warnings].flatMap(([status, line]) => [
-      { selector: `node.${status}`, style: { "border-color": line, "border-width": 4 } },
-      { selector: `edge.${status}`, style: { "line-color": line, "line-style": "dashed", width: 3 } },
-    ]),
-    { selector: ".dim", style: { opacity: 0.25 } },
-    { selector: "node.path, node.selected", style: { "border-color": color("accent"), "border-width": 5 } },
-    { selector: "edge.path", style: { "line-color": color("accent"), width: 5 } },
-    { selector: "node.blocked", style: { "border-color": color("bad"), "border-width": 7 } },
-    { selector: ".pair", style: { "curve-style": "unbundled-bezier", width: 3, "line-style": "dashed" } },
-    { selector: ".gained", style: { "line-color": color("good") } },
-    { selector: ".lost", style: { "line-color": color("bad") } },
-  ]);
 }

@@ -1,11 +1,16 @@
 /** The network as the page draws it: nodes of all topologies by id, their hosts and neighbours. Pure. */
 
+import { placeFaults } from "./faults.js";
+
 /**
+ * @typedef {import("./faults.js").Part} Part
+ * @typedef {{ end: string, network: string, router: string }} Attachment
  * @typedef {{ id: string, topology: string, name: string, kind: string, host: string, tenant: string, networks: string[],
  *   addresses: string[], macs: string[], interfaces: string[], acls: string[], status: string, reason: string,
- *   source: string | null }} MapNode
- * @typedef {{ id: string, topology: string, name: string, a: string, b: string, status: string, reason: string }} MapLink
- * @typedef {{ name: string, status: string, reason: string }} MapHost
+ *   source: string | null, attachments?: Attachment[], faults: Part[] }} MapNode
+ * @typedef {{ id: string, topology: string, name: string, a: string, b: string, status: string, reason: string,
+ *   faults: Part[] }} MapLink
+ * @typedef {{ name: string, status: string, reason: string, faults: Part[] }} MapHost
  * @typedef {{ hosts: MapHost[], nodes: MapNode[], links: MapLink[], byId: Map<string, MapNode>,
  *   neighbours: Map<string, Set<string>>, onHost: Map<string, MapNode[]> }} Network
  */
@@ -22,15 +27,17 @@ export const ENDPOINTS = new Set(["vm", "namespace", "tun"]);
  * The network of a map and of the list of hosts, as the API answers them.
  * @param {{ nodes: MapNode[], links: MapLink[] }} map
  * @param {MapHost[]} hosts
+ * @param {Part[]} faults Each fault is added to the hosts, nodes and links that it affects.
  * @returns {Network}
  */
-export function network(map, hosts) {
-  const nodes = map.nodes.map((node) => ({ ...node, id: `${node.topology}/${node.name}` }));
+export function network(map, hosts, faults) {
+  const nodes = map.nodes.map((node) => ({ ...node, id: `${node.topology}/${node.name}`, faults: [] }));
   const links = map.links.map((link) => ({
     ...link,
     id: `${link.topology}/links/${link.name}`,
     a: `${link.topology}/${link.a}`,
     b: `${link.topology}/${link.b}`,
+    faults: [],
   }));
   const byId = new Map(nodes.map((node) => [node.id, node]));
   const neighbours = new Map(nodes.map((node) => [node.id, new Set()]));
@@ -38,11 +45,13 @@ export function network(map, hosts) {
     neighbours.get(a)?.add(b);
     neighbours.get(b)?.add(a);
   }
-  const named = new Map(hosts.map((host) => [host.name, host]));
+  const named = new Map(hosts.map((host) => [host.name, { ...host, faults: [] }]));
   // Switches without a daemon are in no list of hosts, and a tenant gets none.
-  for (const { host } of nodes) if (host && !named.has(host)) named.set(host, { name: host, status: IN_SYNC, reason: "" });
+  for (const { host } of nodes) if (host && !named.has(host)) named.set(host, { name: host, status: IN_SYNC, reason: "", faults: [] });
   const known = [...named.values()].sort((a, b) => BY_NUMBER.compare(a.name, b.name));
-  return { hosts: known, nodes, links, byId, neighbours, onHost: Map.groupBy(nodes, (node) => node.host) };
+  const result = { hosts: known, nodes, links, byId, neighbours, onHost: Map.groupBy(nodes, (node) => node.host) };
+  placeFaults(result, faults);
+  return result;
 }
 
 /**

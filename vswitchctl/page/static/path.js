@@ -2,28 +2,33 @@
 
 import { get } from "./api.js";
 import { element, fill } from "./dom.js";
+import { nodeId } from "./faults.js";
 import { ENDPOINTS } from "./network.js";
+import { attachmentsOf, closestPair, route } from "./route.js";
 
 const PROTOCOLS = ["icmp", "tcp", "udp", "sctp"];
 
 /** @typedef {{ bridge: string, table: string, match: string, words: string, entity: string, rule: number, source: string | null }} Hop */
-/** @typedef {{ bridge: string, verdict: string, sentence: string, hops: Hop[], decided: number | null, reached: string[] }} Way */
+/** @typedef {{ bridge: string, verdict: string, sentence: string, hops: Hop[], decided: number | null,
+ *   fault?: { topology: string, entity: string } | null }} Way */
 
 /**
  * @param {import("./main.js").Context} context
- * @param {...string} rest topology and node of the source, of the destination, protocol and port
+ * @param {...string} rest topology and node of the source, of the destination, protocol and port. A node may name its interface: "web1:eth0".
  */
 export async function path(context, ...rest) {
   const { network, panel, signal, go } = context;
-  const [from, to] = [rest.slice(0, 2).join("/"), rest.slice(2, 4).join("/")];
+  const [fromEnd, toEnd] = [rest.slice(0, 2).join("/"), rest.slice(2, 4).join("/")];
+  const [from, to] = [fromEnd, toEnd].map((end) => end.split(":")[0]);
   const [protocol, port] = [rest[4] || "icmp", rest[5] || ""];
   const ends = network.nodes.filter((node) => ENDPOINTS.has(node.kind));
   const choice = (/** @type {string} */ label, /** @type {string} */ chosen) =>
     element("label", { class: "row" }, label, element("select", { class: "grow", name: label, onchange: again },
       element("option", { value: "/" }, "choose, or click it in the map"),
-      ends.map((node) => element("option", { value: node.id, selected: node.id === chosen }, `${node.name} (${node.topology}, ${node.host})`))));
-  const source = choice("From", from);
-  const target = choice("To", to);
+      ends.flatMap(choicesOf).map(({ value, text }) =>
+        element("option", { value, selected: value === chosen || value === chosen.split(":")[0] }, text))));
+  const source = choice("From", fromEnd);
+  const target = choice("To", toEnd);
   const kind = element("select", { "aria-label": "Protocol", onchange: again }, PROTOCOLS.map((one) => element("option", { selected: one === protocol }, one)));
   const number = element("input", { type: "number", min: 1, max: 65535, value: port, placeholder: "port", "aria-label": "Port", onchange: again });
   const result = element("div", { "aria-live": "polite" });
@@ -38,49 +43,83 @@ export async function path(context, ...rest) {
     const picked = (/** @type {any} */ event) => {
       const id = event.target.id();
       if (!ends.some((node) => node.id === id)) return;
-      window.setTimeout(() => go(`path/${network.byId.has(from) ? from : id}/${network.byId.has(from) ? id : to || "/"}/${protocol}/${port}`));
+      window.setTimeout(() => go(`path/${network.byId.has(from) ? fromEnd : id}/${network.byId.has(from) ? id : toEnd || "/"}/${protocol}/${port}`));
     };
     context.map.cy.on("tap", "node", picked);
     signal.addEventListener("abort", () => context.map.cy.off("tap", "node", picked));
     return;
   }
-  fill(result, ["…"]);
-  const body = { source: end(network, from), to: end(network, to), protocol, ...(port && { port: Number(port) }) };
-  const view = await get("/trace", { method: "POST", body, signal });
-  const ways = [view.forth, view.back].filter(Boolean);
-  const failed = ways.find((/** @type {Way} */ way) => way.verdict !== "delivered");
-  const topology = from.split("/")[0];
-  const passed = [...view.forth.hops.map((/** @type {Hop} */ hop) => hop.bridge), ...view.forth.reached.map((/** @type {string} */ one) => one.split(":")[0])];
-  const nodes = [from, ...passed.map((name) => `${topology}/${name}`), ...(failed ? [] : [to])];
-  const last = failed && `${topology}/${failed.hops[failed.decided ?? failed.hops.length - 1]?.bridge ?? failed.bridge}`;
-  context.map.path(joined(network, [...new Set([...nodes, ...(failed ? [to] : [])])]), last);
-  fill(result, [
-    element("p", { class: `verdict ${view.delivered ? "" : "bad"}` }, view.sentence),
-    ...ways.map((way, index) => direction(way, index ? "The answer" : "The packet")),
-  ]);
+  const [sourceEnd, destinationEnd] = closestPair(candidates(network, fromEnd), candidates(network, toEnd))
+    .map(({ end }, index) => `${rest[2 * index]}/${end}`);
+  const body = { source: sourceEnd, to: destinationEnd, protocol, ...(port && { port: Number(port) }) };
+  let traceCount = 0;
+  async function trace() {
+    const traceNumber = ++traceCount;
+    fill(result, ["…"]);
+    const view = await get("/trace", { method: "POST", body, signal }).catch((error) => error);
+    if (signal.aborted || traceNumber !== traceCount) return;
+    if (view instanceof Error) {
+      context.map.clear();
+      return fill(result, [element("p", { class: "verdict bad", role: "alert" }, view.message)]);
+    }
+    drawPath(context, view, sourceEnd, destinationEnd);
+    fill(result, [
+      element("p", { class: `verdict ${view.delivered ? "" : "bad"}` }, view.sentence),
+      direction(view.forth, "The packet"),
+      view.back && direction(view.back, "The answer"),
+    ]);
+  }
+  context.health.addEventListener("faults", () => void trace(), { signal }); // A fault or its repair can change the result.
+  await trace();
 }
 
 /**
- * Nodes of a path, with the overlay or LAN by which a bridge reached the next one.
- * @param {import("./network.js").Network} network
- * @param {string[]} nodes
+ * Return the entries of a node in the lists of endpoints. A node with several interfaces also has an entry for each interface.
+ * @param {import("./network.js").MapNode} node
  */
-function joined(network, nodes) {
-  return nodes.flatMap((id, index) => {
-    const [around, next] = [network.neighbours.get(id), network.neighbours.get(nodes[index + 1])];
-    if (!around || !next || around.has(nodes[index + 1])) return [id];
-    return [id, ...[...around].filter((one) => next.has(one) && !network.byId.get(one)?.host)];
-  });
+function choicesOf(node) {
+  const interfaces = node.interfaces.length > 1 ? attachmentsOf(node) : [];
+  return [
+    { value: node.id, text: `${node.name} (${node.topology}, ${node.host})` },
+    ...interfaces.map(({ end, network }) => ({ value: `${node.topology}/${end}`, text: network ? `${end} in ${network}` : end })),
+  ];
 }
 
 /**
- * The end of a node that a trace begins or ends at: its first interface.
+ * Return the interfaces that a choice allows: the interface that it names, or all interfaces of the node.
  * @param {import("./network.js").Network} network
- * @param {string} id
+ * @param {string} choice "shop/web1" or "shop/web1:eth0"
  */
-function end(network, id) {
-  const node = network.byId.get(id);
-  return `${node?.topology}/${node?.interfaces[0] ?? node?.name}`;
+function candidates(network, choice) {
+  const node = network.byId.get(choice.split(":")[0]);
+  const attachments = node ? attachmentsOf(node) : [];
+  if (!choice.includes(":")) return attachments;
+  const end = choice.slice(choice.indexOf("/") + 1);
+  return [attachments.find((attachment) => attachment.end === end) ?? { end, network: "", router: "" }];
+}
+
+/**
+ * Highlight the path of the packet as far as the packet gets, and mark the node at which the packet or its reply is lost.
+ * @param {import("./main.js").Context} context
+ * @param {{ delivered: boolean, forth: Way, back: Way | null }} view
+ * @param {string} source
+ * @param {string} destination
+ */
+function drawPath({ network, map }, { delivered, forth, back }, source, destination) {
+  const topology = source.split("/")[0];
+  const bridges = (forth.hops.length ? forth.hops : [forth]).map(({ bridge }) => `${topology}/${bridge}`);
+  const stops = [source, ...bridges.filter((id, index) => id !== bridges[index - 1]), ...(forth.verdict === "delivered" ? [destination] : [])];
+  const entities = new Set(forth.hops.map((hop) => hop.entity));
+  const failed = delivered ? null : (back ?? forth);
+  const faultyNode = failed?.fault ? network.byId.get(nodeId(failed.fault)) : undefined;
+  const uplink = faultyNode?.kind === "uplink" ? faultyNode.id : undefined;
+  if (uplink && failed === forth) {
+    if (route(network, stops.slice(-2), entities).nodes.includes(uplink)) stops.pop(); // The packet is lost before the last bridge.
+    stops.push(uplink);
+  }
+  const { nodes, links } = route(network, stops, entities);
+  const bridge = failed ? `${topology}/${failed.hops[failed.decided ?? failed.hops.length - 1]?.bridge ?? failed.bridge}` : undefined;
+  map.path([...nodes, destination.split(":")[0]], links, uplink ?? bridge);
 }
 
 /**
