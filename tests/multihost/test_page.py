@@ -96,6 +96,7 @@ def test_dead_tunnels_mark_the_link_of_the_host_that_is_cut_off(page: Page, lab:
         lab.ok("heal")
     expect(page.locator("#panel dl")).to_contain_text("Healthok")
     assert not drawn(page, ".down")
+    expect(page.locator("#health")).not_to_contain_text("hv3")
 
 
 def test_a_part_of_a_mac_finds_its_endpoint(page: Page, lab: Lab) -> None:

@@ -7,6 +7,7 @@ import { ENDPOINTS, IN_SYNC, search } from "./network.js";
 
 const SHOWN = 200;
 const RATES_MS = 3000;
+const HEALTH_INTERVAL_MS = 10000;
 
 /** The kinds of parts whose health belongs to each kind of node. */
 const PART_KINDS = /** @type {Record<string, string[]>} */ ({
@@ -98,6 +99,19 @@ async function nodeHealth(node, { network, health, signal }) {
 }
 
 /**
+ * Keep the health of a node up to date while its panel is shown. A change such as the start of a VM is no change of the faults.
+ * @param {HTMLElement} target
+ * @param {MapNode} node
+ * @param {Context} context
+ */
+async function followHealth(target, node, context) {
+  while (!context.signal.aborted) {
+    if (document.visibilityState === "visible") fill(target, await nodeHealth(node, context));
+    await new Promise((resolve) => setTimeout(resolve, HEALTH_INTERVAL_MS));
+  }
+}
+
+/**
  * A node as a line of a list.
  * @param {MapNode} node
  * @param {(address: string) => void} go
@@ -123,7 +137,7 @@ export async function node(context, topology, name) {
   map.select(id);
   const rates = element("dd", {}, "…");
   const health = element("div", {}, "…");
-  void nodeHealth(found, context).then((description) => fill(health, description));
+  void followHealth(health, found, context);
   const lines = /** @type {[string, string | Node][]} */ ([
     ["Sync status", syncStatus(found)],
     ["Health", health],

@@ -52,6 +52,8 @@ export class Health extends EventTarget {
   #statusTime = -Infinity;
   #isReadingStatus = false;
   #faultSignature = "";
+  /** A status is outdated after any change of the faults, even if a later change has restored the former faults. */
+  #faultChanges = 0;
   #syncSignature = "";
   #announced = "";
   /** @type {Set<string>} */
@@ -98,7 +100,7 @@ export class Health extends EventTarget {
   }
 
   #signature() {
-    return `${this.state} ${this.#faultSignature} ${this.#syncSignature}`;
+    return `${this.state} ${this.#faultChanges} ${this.#syncSignature}`;
   }
 
   async #readFaults() {
@@ -120,8 +122,10 @@ export class Health extends EventTarget {
     }
     const previousSignature = this.#faultSignature;
     this.#faultSignature = this.faults.map(({ host, cause, name, health }) => `${host} ${cause} ${name} ${health}`).sort().join("\n");
+    const hasChanged = this.#faultSignature !== previousSignature;
+    if (hasChanged) this.#faultChanges += 1;
     this.#announce();
-    if (this.#faultSignature !== previousSignature) this.dispatchEvent(new Event("faults"));
+    if (hasChanged) this.dispatchEvent(new Event("faults"));
   }
 
   /** @param {string} reason The known faults stay, because they may still exist. */
