@@ -92,6 +92,7 @@ FAULTS = (
         kind="tunnel",
         host="hv1",
         words=("underlay MTU", "hv3", "1500"),
+        paths=(BrokenPath((*path_to("red-3").trace, "--size", "1450"), path_to("red-3").verify),),
         working_paths=(path_to("red-2"),),
     ),
 )

@@ -87,7 +87,7 @@ class Host:
         self.flows = FlowService(here, loop)
         self.appctl = appctl
         self.switch_state = SwitchStateService(self.flows, loop, appctl)
-        sources = HealthSources(settings, loop, appctl, self.switch_state)
+        sources = HealthSources(settings, loop, appctl, self.switch_state, peers)
         self.health = create_monitor(sources, here.read, process_problems)
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.live_drops = LiveService(self.flows, loop, appctl)

@@ -12,7 +12,6 @@ from pathlib import Path
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.compiler.libvirt_networks import own_networks
 from vswitchctl.doctor import findings
-from vswitchctl.doctor.echo import echoes
 from vswitchctl.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
 from vswitchctl.doctor.limits import full_interface
 from vswitchctl.doctor.protections import findings as protection_findings
@@ -21,6 +20,7 @@ from vswitchctl.doctor.switch_facts import switch_facts
 from vswitchctl.doctor.underlay import sizes
 from vswitchctl.drivers.conntrack.zone_limits import limits_of
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
+from vswitchctl.drivers.echo import echoes
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.place import OvsPlace

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.inventory.switch_state import SwitchStateService
 from vswitchctl.model.health import HealthView, PartKind
@@ -27,6 +28,7 @@ class HealthSources:
     loop: Loop
     appctl: Unixctl
     switch_state: SwitchStateService
+    peers: Peers | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,6 @@ from functools import partial
 
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.migrations import Departure, MigrationView
 
@@ -44,10 +43,6 @@ class Reporter:
     def applied(self) -> Mapping[str, tuple[int, str, str]]:
         """See `IntentDatabase.applied`."""
         return self._store.applied()
-
-    def hosts(self) -> Mapping[str, StoredHost]:
-        """See `IntentDatabase.hosts`."""
-        return self._store.hosts()
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
         """See `IntentDatabase.report`; returns at once and raises nothing."""

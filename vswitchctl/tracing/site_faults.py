@@ -22,9 +22,13 @@ _QUESTION: Final = Question("/api/v1/health", (("faults", "true"),), seconds=HEA
 class HostDown(Unreachable):
     """A host cannot trace packets, because its daemon or its ovs-vswitchd does not reply."""
 
-    def __init__(self, fault: HealthView) -> None:
-        super().__init__(fault.reason, fault.remedy)
-        self.fault = fault
+    fault: HealthView
+
+    @classmethod
+    def from_fault(cls, fault: HealthView) -> HostDown:
+        error = cls(fault.reason, fault.remedy)
+        error.fault = fault
+        return error
 
 
 class Block(NamedTuple):
@@ -100,7 +104,7 @@ class SiteFaults:
         """Raise HostDown if a request to the switch of this host would only time out."""
         stopped = self.of(host).stopped
         if stopped is not None:
-            raise HostDown(stopped)
+            raise HostDown.from_fault(stopped)
 
     def _read(self, host: str) -> Sequence[HealthView]:
         if host == self._host:

@@ -18,6 +18,6 @@ def observers(sources: HealthSources) -> list[Observer]:
     loop.watch(negotiations)
     return [
         Observer(("uplink", "bond"), UplinkObserver(loop, layouts, negotiations).observe),
-        Observer(("vlan",), VlanObserver(loop, layouts, PeerReadiness(sources)).observe),
+        Observer(("vlan",), VlanObserver(loop, layouts, PeerReadiness(sources.peers)).observe),
         Observer(("tunnel",), TunnelObserver(loop, layouts).observe),
     ]

@@ -9,18 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import Final
 
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import NotFound, VswitchctlError
-from vswitchctl.health.observer import HealthSources
-from vswitchctl.intent.reporter import Reporter
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.views import PartView, Status
-from vswitchctl.pki.directory import Directory
 from vswitchctl.time_scale import scaled
 from vswitchctl.tracing.hosts import API
 
@@ -44,19 +40,15 @@ class PeerState:
 
 
 class PeerReadiness:
-    """Asks the daemons of other hosts. One thread at a time may use it."""
+    """Asks the daemons of other hosts."""
 
-    def __init__(self, sources: HealthSources) -> None:
-        self._sources = sources
-
-    @cached_property
-    def _peers(self) -> Peers:
-        loop = self._sources.loop
-        hosts = loop.store.hosts if isinstance(loop.store, Reporter) else dict
-        return Peers(loop.host, hosts, Directory(self._sources.settings().pki_dir))
+    def __init__(self, peers: Peers | None) -> None:
+        self._peers = peers
 
     def ask(self, hosts: Collection[str]) -> dict[str, PeerState]:
         """Return the state of each host. The state of a host that does not reply in time is empty."""
+        if self._peers is None:
+            return {host: PeerState() for host in hosts}
         health, parts = self._peers.ask_all(_HEALTH, hosts), self._peers.ask_all(_PARTS, hosts)
         wait([*health.values(), *parts.values()], READINESS_TIMEOUT)
         return {host: peer_state(health[host], parts[host]) for host in hosts}
