@@ -22,8 +22,11 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, GATEWAY, OUTPUT
 
 COUNTED = 92
-"""The priority in table gateway. It is below the flows that learn virtual IPs, and above the flows for all
-other frames to a gateway, which would drop these replies as well."""
+"""The priority of the counting flows in table gateway.
+
+The flows that learn virtual IPs have a higher priority. The flows for all other frames to a gateway have a
+lower priority, and they would also drop these replies.
+"""
 
 _TO_GATEWAY: Match = {NETWORK: Var("network"), f.ETH_DST: Var("gateway_mac")}
 _REPLY: dict[int, Match] = {
@@ -40,9 +43,10 @@ _COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for vers
 
 
 def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
-    """Return a flow for each next hop with a declared MAC. The other next hops have flows that learn it.
+    """Return a flow that counts the replies of each next hop that has a declared MAC address.
 
-    If several routers share a next hop, its flow belongs to the last of them.
+    The other next hops already have flows that learn their MAC addresses. If several routers share a next
+    hop, the flow belongs to the last of these routers.
     """
     flows = (_counting_flow(probe) for probe in probes if probe.mac)
     return iter({flow.key: flow for flow in flows}.values())
@@ -64,7 +68,11 @@ def reply_flows(probe: NextHopProbe) -> Iterator[Flow]:
 
 
 def request(probe: NextHopProbe) -> PacketOut:
-    """Return the request. It goes to the declared MAC if there is one, so a wrong MAC gets no reply."""
+    """Return the ARP request or neighbour solicitation for a next hop.
+
+    If the next hop has a declared MAC address, the request is sent to that address. A wrong MAC address
+    therefore gets no reply.
+    """
     size = 4 if probe.version == 4 else 16
     address, mac = probe.gateway
     frame = who_has(mac.to_bytes(6), address.to_bytes(size), probe.address.to_bytes(size))

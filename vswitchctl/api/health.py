@@ -59,7 +59,7 @@ async def status(request: Request, host: HostDep, waiting: WaitingDep) -> Status
 def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     known: Mapping[str, StoredHost] = {}
     intent: Intent = {}
-    with suppress(Unreachable):  # Doctor reports a database that was never read.
+    with suppress(Unreachable):  # Doctor reports it if the database was never read.
         known, intent = peers.known(), host.store.read()
     others = known.keys() - {host.name} if all_hosts else set()
     health_replies, part_replies = _ask(peers, others, "/health"), _ask(peers, others, "/topologies:parts")

@@ -32,7 +32,7 @@ def planned(
     refuses.
     """
     peers = peers_of(request)
-    if caller_of(request).host:  # The host that asks has the same declared changes, and they can be many.
+    if caller_of(request).host:  # The calling host already has the declared changes, which can be many.
         return _followed(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _followed(own(), peers)

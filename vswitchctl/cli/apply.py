@@ -62,7 +62,7 @@ def apply(
         )
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # The faults are the last lines, also if both streams go to one file.
+            sys.stdout.flush()  # Print the faults last, even if both streams go to one file.
             print_faults(client, plan.topology)
         if within is not None:
             ask_to_confirm(client, operation, json)

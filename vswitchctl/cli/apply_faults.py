@@ -1,4 +1,4 @@
-"""The end of an apply: name the parts that are in sync, but do not work."""
+"""After an apply, report the parts of the network that are in sync but do not work."""
 
 from __future__ import annotations
 

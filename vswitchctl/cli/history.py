@@ -91,7 +91,7 @@ def rollback(
         operation = client.rollback(name, number, expected_generation=plan.generation)
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # The faults are the last lines, also if both streams go to one file.
+            sys.stdout.flush()  # Print the faults last, even if both streams go to one file.
             print_faults(client, name)
 
 

@@ -35,7 +35,7 @@ CHANGES = 2
 
 VerboseOption = Annotated[
     bool,
-    typer.Option("--verbose", "-v", help="Also show the devices, ports and flow counts, and cut no list."),
+    typer.Option("--verbose", "-v", help="Also show the devices, ports and flow counts, and all list items."),
 ]
 
 

@@ -14,12 +14,12 @@ if TYPE_CHECKING:
     from vswitchctl.model.plan_views import AddressChange, DeclaredChange, FieldChange, TrafficChange
 
 Line = list[tuple[str, str]]
-"""The texts of a line, each with its style."""
+"""A line is a list of text fragments, each with its style."""
 
 MARKS: Final = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-", "red")}
 
 MAX_LINES: Final = 20
-"""The number of lines that each list has without --verbose, for example the list of added namespaces."""
+"""Without --verbose, each list has at most this many lines. An example is the list of added namespaces."""
 
 MAX_VALUE_LENGTH: Final = 240
 """The length at which a value of an added or removed object is cut without --verbose."""
@@ -28,7 +28,11 @@ NOT_SET: Final = "(not set)"
 
 
 def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterator[Line]:
-    """Yield a line for each change. Each kind and action has its own limit, so that none is hidden."""
+    """Yield a line for each change.
+
+    The line limit applies separately to each combination of kind and action, so a long list cannot hide the
+    changes of another kind.
+    """
     totals = Counter((change.kind, change.action) for change in changes)
     seen = Counter[tuple[str, str]]()
     for change in changes:

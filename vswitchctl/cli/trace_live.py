@@ -26,7 +26,10 @@ MOST_ROWS = 100
 
 
 def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) -> None:
-    """Raises Exit with 2 where something was dropped. Without `host`, all hosts are watched."""
+    """Print the dropped packets of `host`, or of all hosts if `host` is not given.
+
+    Raise Exit with code 2 if a packet was dropped.
+    """
     from vswitchctl.model.trace import DroppedPacket
 
     with context.client(ctx, host) as client:

@@ -47,7 +47,7 @@ def ui(
     where = context.daemon_at(ctx)
     _require_built()
     with Client(where) as client:
-        client.topologies()  # an error of the daemon is better read here than in the page
+        client.topologies()  # An error of the daemon is easier to read here than in the web UI.
     _serve(_daemon(where), port, open_browser)
 
 

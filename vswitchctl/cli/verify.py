@@ -87,7 +87,10 @@ def _result(client: Client, request: VerifyRequest) -> VerifyView:
 
 
 def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
-    """Name the mirrors that use ports of the topology. A trace shows only the port, so doctor is asked."""
+    """Return a line for each mirror that uses a port of the topology.
+
+    A trace shows only the port, so this function gets the mirrors from doctor.
+    """
     from vswitchctl.model.doctor_views import FindingView
 
     return [

@@ -81,7 +81,7 @@ def error_in(problem: Problem) -> VswitchctlError:
         return InvalidTopology(tuple(_finding(item) for item in problem.findings))
     texts = [f"{item.get('path', '')}: {item.get('message', '')}" for item in problem.findings]
     message = " · ".join([problem.detail or problem.title, *texts])
-    if problem.status == 404:  # This includes a route that an older release lacks, which has no type.
+    if problem.status == 404:  # An older release returns 404 without a type for a route that it lacks.
         return NotFound(message, problem.remedy)
     return _ERRORS.get(kind, UserError if problem.status < 500 else InternalError)(message, problem.remedy)
 

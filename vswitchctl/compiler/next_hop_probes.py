@@ -18,7 +18,8 @@ from vswitchctl.topology.acl_verdicts import BITS
 class NextHopProbes:
     """Collects the probes of one topology for the bridges of this host.
 
-    `ofports` maps a bridge, and the end or switch behind one of its ports, to the number of that port.
+    `ofports` contains the OpenFlow port numbers. Each key consists of a bridge and the endpoint or switch
+    that is connected to the port.
     """
 
     def __init__(self, plan: SwitchPlan, ofports: Mapping[tuple[str, str], int]) -> None:
@@ -79,7 +80,11 @@ class NextHopProbes:
         }
 
     def _at_end(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
-        """Place a probe on the bridge of an uplink or endpoint, or on the bridges beside its Linux bridge."""
+        """Place a probe on the bridge of an uplink or endpoint.
+
+        If the uplink or endpoint is behind a Linux bridge, place a probe on each bridge next to that Linux
+        bridge.
+        """
         paths, nodes = self._plan.paths[probe.network], self._topology.nodes
         switch = paths.attached.get(end, "")
         for bridge in sorted(self._plan.site.bridges):
@@ -89,7 +94,10 @@ class NextHopProbes:
                 yield replace(probe, bridge=bridge, end=end, ofport=ofport, mac=mac)
 
     def _at_virtual_ip(self, probe: NextHopProbe) -> Iterator[NextHopProbe]:
-        """Place a probe for a virtual IP on each bridge that routes to it, because each learns its MAC."""
+        """Place a probe for a virtual IP on each bridge that routes to that address.
+
+        Each of these bridges learns the MAC address of the virtual IP separately.
+        """
         for entries, router in self._plan.routers:
             if router.owner == probe.owner and any(
                 (route.tag, route.version, route.floating) == (probe.tag, probe.version, probe.address)
@@ -98,7 +106,10 @@ class NextHopProbes:
                 yield from (replace(probe, bridge=name) for name in sorted(entries & self._plan.site.bridges))
 
     def _sources(self, probe: NextHopProbe) -> Iterator[FloatingSource]:
-        """Return the MACs that may announce the next hop's address. Their flows receive its replies."""
+        """Return the MAC addresses that may announce the next hop's IP address.
+
+        The flows for these MAC addresses receive the replies of the next hop.
+        """
         if probe.learned is not None:
             return
         for router in self._plan.routers_of(probe.bridge):

@@ -88,9 +88,10 @@ def unexplained(domains: ObservedDomains, netlink: ObservedNetlink) -> tuple[fro
 
 
 def moved_taps(netlink: ObservedNetlink) -> frozenset[tuple[str, str]]:
-    """Return each marked TAP that is in another foreign Linux bridge than its mark names, with that bridge.
+    """Return each marked TAP device that was moved to another foreign Linux bridge, with its new bridge.
 
-    `virsh update-device --live` moves a TAP to the bridge of another network, and libvirt sends no event
+    A TAP device counts as moved if its bridge differs from the bridge that its mark names. `virsh
+    update-device --live` moves a TAP device to the bridge of another network, and libvirt sends no event
     (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c).
     """
     return frozenset(

@@ -33,7 +33,7 @@ AREAS = (processes.findings, switch.findings, database.findings, files.findings,
          services.findings)  # fmt: skip
 
 HEALTH_AREAS = (bonds.findings, underlay.findings, libvirt.findings, services.findings)
-"""A running daemon takes these results from its health monitor. Without a daemon, doctor checks itself."""
+"""A running daemon gets these results from its health monitor. Without a daemon, doctor runs these checks."""
 
 
 def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView, ...]:

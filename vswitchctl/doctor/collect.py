@@ -164,7 +164,10 @@ class Doctor:
 
 
 def diagnose_alone(settings: Settings, daemon: str, *, has_health: bool = False) -> tuple[FindingView, ...]:
-    """Diagnose the host without the daemon's drivers. `daemon` is the reason why no daemon replies, if so."""
+    """Diagnose the host without the daemon's drivers.
+
+    If no daemon replies, `daemon` contains the reason.
+    """
     with ExitStack() as stack:
         reads = _alone(settings, stack)
         facts = host_facts(settings, reads, daemon, ping_hosts=not has_health)

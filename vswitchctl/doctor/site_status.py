@@ -63,7 +63,7 @@ def site_status(
 def _links_of_faulty_vms(
     parts: Iterable[PartView], faults: Iterable[HealthView]
 ) -> set[tuple[str, str, str]]:
-    """Return the links that are not in sync and end at a faulty VM interface, which explains their status."""
+    """Return the links that are not in sync because they are connected to a faulty VM interface."""
     ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
     return {
         (part.host, part.topology, status.entity)

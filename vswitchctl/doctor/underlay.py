@@ -41,7 +41,10 @@ def _ways(topology: Topology, host: str) -> Iterator[tuple[str, str, int]]:
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Return the results for a host whose daemon does not run. A daemon reports them from its health."""
+    """Return the results for a host whose daemon is not running.
+
+    A running daemon gets these results from its health monitor.
+    """
     full_sized = 0
     for stored in facts.intent.values():
         paths = tuple(_ways(stored.topology, facts.host))

@@ -74,11 +74,14 @@ class _Pinger:
         if repeat or self._searched_from != self._largest:
             self._searched_from = self._largest
             for size in self._sizes():
-                with suppress(OSError):  # The host's own device is too small, or there is no route.
+                with suppress(OSError):  # The local device's MTU is too small, or there is no route.
                     self.socket.send(self._request(size))
 
     def _sizes(self) -> Iterator[int]:
-        """Return the sizes to try. The full size is first, so that a rate limit cannot drop it alone."""
+        """Return the packet sizes to try.
+
+        The full size comes first, so that a rate limit cannot drop only the full-sized request.
+        """
         yield self._size
         if not self._largest:
             yield IP_HEADER[self._version] + _ICMP.size

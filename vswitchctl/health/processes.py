@@ -46,7 +46,11 @@ def _observe_host(
 
 
 def _observe_switch(sources: HealthSources, snapshot: HostSnapshot) -> Iterator[HealthView]:
-    """Return the health of Open vSwitch, and repeat it without a name for each bridge that depends on it."""
+    """Return the health of Open vSwitch.
+
+    The result also has a copy of that view for each bridge that depends on Open vSwitch. The copies have an
+    empty name.
+    """
     switch = _switch_health(sources, snapshot)
     yield switch
     for name, bridge in snapshot.last_pass.desired.ovs.bridges.items():

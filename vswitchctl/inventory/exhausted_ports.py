@@ -79,7 +79,7 @@ class ExhaustedPorts:
             # What was counted before this daemon looked may be long ago.
             before = dropped if self._dropped is None else self._dropped
             self._since |= {owner: now for owner, count in dropped.items() if count > before.get(owner, 0)}
-            # The drops with a former pool say nothing about the present pool.
+            # Ignore the drops that happened before the router's pool was changed.
             pools = {owner: router.pool for owner, router in routers.items()}
             self._since = {
                 owner: moment

@@ -26,5 +26,5 @@ class FindingView(OnHost):
     entity: str = ""
     source: str | None = Field(None, description="'file:line' of the entity, where known")
     cause: str = Field(
-        "", description="If the result reports a fault in the health, the cause of that fault."
+        "", description="The cause of the fault, if this result comes from the health monitor."
     )

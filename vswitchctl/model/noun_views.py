@@ -100,7 +100,7 @@ class Draft(RequestBody):
 class DocumentFindingView(View):
     """An error, a warning or a note about a document."""
 
-    severity: str = Field(description="error or warning; note in a list of notes")
+    severity: str = Field(description="error or warning; in the list `notes`, the value is 'note'")
     file: str
     line: int = Field(0, description="0 if unknown")
     path: str = Field("", description="e.g. 'nodes.web1.interfaces.eth0.ip'")

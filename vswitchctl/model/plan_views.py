@@ -31,7 +31,9 @@ class DeclaredChange(View):
         (), description="the keys that change; for an added or removed object, those without default value"
     )
     context: str = Field("", description="the unchanged keys of a changed ACL rule")
-    cosmetic: bool = Field(False, description="the network is not affected, as by a new description")
+    cosmetic: bool = Field(
+        False, description="true if the network is not affected, for example if only a description changes"
+    )
 
 
 class AddressChange(View):

@@ -470,7 +470,7 @@ class DesiredState:
     answered: gateways on physical LANs that this host answers for. lan_uplinks: port -> bridge and uplink, in
     order, and their topology, of uplinks to LANs of several hosts.
     faults: topology -> why it does not compile. Such a topology is held as it is (`reconcile/held.py`).
-    next_hop_probes: the next hops that this host checks for its health.
+    `next_hop_probes` lists the next hops that the health monitor of this host probes.
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)

@@ -213,12 +213,12 @@ class VlanResponder(NamedTuple):
 
 
 class SwitchPort(NamedTuple):
-    """A port with an OpenFlow number and the networks it takes part in.
+    """A port with an OpenFlow number, and the networks that the port belongs to.
 
-    endpoint: exactly one declared endpoint is behind it. security: what it may send; None: anything.
-    vlan: of a VLAN interface.
-    native: the port that its untagged frames go to, and no other; None where they are in a network.
-    outside: it is an uplink. responder: set if the uplink shares a physical LAN with another uplink.
+    `endpoint` is set if exactly one declared endpoint is behind the port. `security` says what the port may
+    send, and None allows everything. `vlan` is the VLAN of a VLAN interface. `native` is the only port to
+    which untagged frames are forwarded, or None if these frames belong to a network. `outside` is set for an
+    uplink. `responder` is set if the uplink shares a physical LAN with another uplink.
     """
 
     ofport: int

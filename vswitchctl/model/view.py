@@ -8,12 +8,15 @@ from pydantic import BaseModel, ConfigDict
 
 
 class View(BaseModel):
-    """An answer of the API.
+    """A response of the API.
 
-    owner: the entity that it is of, made of its fields: the tenant that has it sees the view. '': none does.
-    own_names: fields that name entities (of the section of that name), of which a tenant sees its own.
+    `owner` is a template that is filled with the view's fields, and names the entity that the view describes.
+    The tenant that owns this entity can see the view. If `owner` is empty, no tenant can see the view.
 
-    pydantic builds the validator of a view when it is first used: most processes use few of them.
+    `own_names` lists the fields that contain entity names. Each such field is named after the section of its
+    entities. In these fields, a tenant sees only its own entities.
+
+    pydantic builds the validator of a view on first use, because most processes use only a few views.
     """
 
     model_config = ConfigDict(frozen=True, defer_build=True)

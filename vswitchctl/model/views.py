@@ -192,9 +192,10 @@ class PlanView(View):
 
     @property
     def empty(self) -> bool:
-        """Whether an apply would leave the network as it is. A new description does not count.
+        """Check whether an apply would leave the network unchanged. A new description is not a change.
 
-        A topology that is not stored yet and needs no device or flow only describes what exists already.
+        The plan is also empty for a new topology that needs no device or flow, because such a topology only
+        describes what already exists.
         """
         declared = self.declared.changes if self.declared is not None and self.generation else ()
         return not self.changes and not self.flows and all(change.cosmetic for change in declared)

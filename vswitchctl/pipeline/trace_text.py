@@ -72,11 +72,15 @@ class Measured(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Traced:
-    """One path of a packet, up to conntrack. final: the packet afterwards. commits: zones that store it.
+    """One path of a packet, up to conntrack.
 
-    measured: None where its length did not matter. Else the steps behind are those of a short packet, and
-    `final` is what the packet was when it was measured. `mirror_port` names the ingress port if the switch
-    drops the packet because that port is the output port of a mirror.
+    `final` is the packet at the end of the path. `commits` has the conntrack zones that store its connection.
+
+    `measured` is None if the packet's length did not matter. Otherwise, the steps after the length check
+    apply to a short packet, and `final` is the packet as it was at that check.
+
+    `mirror_port` names the ingress port if the switch drops the packet because that port is the output port
+    of a mirror.
     """
 
     flow: str

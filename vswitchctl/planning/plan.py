@@ -169,7 +169,8 @@ class Planner:
         stored = intent.get(topology.name) or Stored(topology, 0, {}, home=self._loop.host)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
         addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
-        # Choosing addresses creates new objects. Sharing them here saves each later step a comparison.
+        # Choosing addresses creates new objects. Reusing the equal objects of the stored topology saves a
+        # comparison in each later step.
         topology = topology if addressed is topology else sharing(addressed, stored.declared)
         home = stored.home or self._loop.host
         tags, zones, meters, vnis = self._numbers(self._declared.layout(topology), stored, home, intent)

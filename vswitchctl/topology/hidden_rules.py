@@ -121,7 +121,7 @@ class _Search:
             )
             if earlier_id is None:
                 return None
-            # A rule that only extends earlier rules is recognized sooner by its last packet.
+            # If the rule only extends earlier rules, a test of its last packet shows that sooner.
             last_packet = open_peers[-1][1], open_services[-1][1]
             if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
                 return None

@@ -27,12 +27,13 @@ FRAGMENT: Final = 1 << 16
 SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
 
 SYMBOLS: Final = 1 << 128
-"""Numbers from here on stand for interfaces whose address the file does not state."""
+"""The first of the numbers that represent interfaces whose address the file does not state."""
 
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
 MAX_ADDRESSES: Final = 200_000
-"""After this number of addresses, each further peer is one symbol, and is only compared by its name."""
+"""After this many addresses have been read, each further peer is represented by one symbol. Such a peer is
+compared only by its name."""
 
 _first, _last = itemgetter(0), itemgetter(1)
 
@@ -112,7 +113,8 @@ class PeerAddresses:
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
-        """Size of a prefix -> its first address -> the numbers of the peers that contain the prefix."""
+        """Maps the size of a prefix, and then its first address, to the numbers of the peers that contain the
+        prefix."""
         self._containing: dict[int, frozenset[int]] = {}
         self.steps = 0
         """The work that lookups have done since the caller last reset this counter."""
@@ -129,7 +131,10 @@ class PeerAddresses:
         return self._matched[peer_number]
 
     def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
-        """Return one or two descriptions of the peer. Rules that cover either of them cover the peer."""
+        """Return one or two sets of ranges that describe the peer.
+
+        Rules that cover either set cover the peer.
+        """
         return self._alternatives[peer_number]
 
     def containing(self, address: int) -> frozenset[int]:

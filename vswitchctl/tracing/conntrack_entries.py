@@ -10,7 +10,8 @@ NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|t
 RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"
 
 Connection = tuple[str, str, str, str, str]
-"""Protocol number, addresses and ports of its first packet; of ICMP type and code."""
+"""The protocol number, the addresses and the ports of a connection's first packet. For ICMP, the type and the
+code replace the ports."""
 
 _TUPLE = re.compile(
     r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"
@@ -20,10 +21,11 @@ _WORDS = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
 
 
 def of_connection(line: str, connection: Connection) -> tuple[str, int] | None:
-    """(state, mark) where a line of dpctl/dump-conntrack is of the packet's connection.
+    """Return the state and the mark if a line of dpctl/dump-conntrack describes the packet's connection.
 
-    An entry transferred from another switch is taken as its first packet will renew it.
-    For echo requests, any between the two hosts matches: a traced packet has no ICMP id.
+    For an entry that was transferred from another switch, the result describes the entry as it will be after
+    its first packet has renewed it. An echo request matches any echo entry between the two hosts, because a
+    traced packet has no ICMP identifier.
     """
     protocol, *ends = connection
     if not line.startswith(f"{_WORDS.get(protocol)},"):

@@ -96,7 +96,7 @@ def find_sender(names: HostNames, text: str) -> Sender:
 
 
 def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
-    """Return the endpoint with this name, without a bridge or a port, if it is on another host."""
+    """Return the endpoint with this name if it is on another host. The result has no bridge and no port."""
     stored, name = _stored(names, text)
     matches = list(_ends(stored, name))
     if not matches:

@@ -23,7 +23,10 @@ _SIDES = ("src", "dst")
 
 
 class LiveFilter:
-    """A query as conditions. Raises NotFound and UserError where it makes no sense."""
+    """The conditions that a dropped packet must meet to match a query.
+
+    The constructor raises NotFound or UserError if the query is invalid.
+    """
 
     def __init__(self, names: HostNames, query: LiveQuery) -> None:
         fields, port = port_apart(query.packet)
@@ -43,14 +46,18 @@ class LiveFilter:
 
     @property
     def narrow(self) -> bool:
-        """Whether Open vSwitch can leave out nearly all: packets from one port, between two addresses."""
+        """Check whether Open vSwitch can filter out nearly all datapath flows.
+
+        That is possible if the query selects the packets from one port and between two addresses.
+        """
         return self._direct and bool(self._peers())
 
     def text(self, kind: str, ports: Ports, *, large: bool) -> str:
-        """For `dpctl/dump-flows filter=`; '' where it can leave out nothing.
+        """Return the filter for `dpctl/dump-flows filter=`, or '' if no flow can be filtered out.
 
-        It compares the first packet of each flow of the cache, so it has port and Ethernet type, which are
-        the same for all packets of a flow; addresses only where the cache is large.
+        Open vSwitch compares the filter with the first packet of each cached flow. The filter therefore
+        contains the port and the Ethernet type, which are the same for all packets of a flow. It contains
+        addresses only if the cache is large.
         """
         ethernet = self._exact(f.ETH_TYPE)
         words = [_WORDS[ethernet]] if ethernet in _WORDS else []
@@ -63,12 +70,12 @@ class LiveFilter:
         return ",".join([*words, *self._peers()] if large else words)
 
     def _exact(self, field: f.Field) -> int | None:
-        """The one value of the field that is wanted, where it is known."""
+        """Return the exact value that the query requires for a field, or None if there is no such value."""
         parts = self._known.get(field.header & ~0x1FF, ())
         return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
 
     def _peers(self) -> list[str]:
-        """Source and destination address; none where not both are known."""
+        """Return the matches for the source and destination addresses, or [] unless both are known."""
         four = self._exact(f.IPV4_SRC), self._exact(f.IPV4_DST)
         six = self._exact(f.IPV6_SRC), self._exact(f.IPV6_DST)
         if None not in four:
@@ -78,7 +85,10 @@ class LiveFilter:
         return []
 
     def fits(self, packet: Headers, entered: Sender) -> bool:
-        """Whether a dropped packet is wanted. packet: its headers. entered: where it came in."""
+        """Check whether a dropped packet matches the query.
+
+        `packet` contains its headers, and `entered` is the place at which it entered the bridge.
+        """
         if not compatible(known_of(packet), self._known):
             return False
         if self._source is not None and not _is_from(self._source, packet, entered):
@@ -106,7 +116,10 @@ def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
 
 
 def _may_be(packet: Headers, name: str, value: str) -> bool:
-    """Whether a header of a dropped packet may have this value: it may be missing, or known in part."""
+    """Check whether a header of a dropped packet may have this value.
+
+    The header may be missing, or only partly known.
+    """
     if name not in packet:
         return True
     if (":" in value) != (":" in packet[name]):
@@ -115,7 +128,11 @@ def _may_be(packet: Headers, name: str, value: str) -> bool:
 
 
 def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
-    """Whether it came in where the source's packets do, or has its addresses where it came over a link."""
+    """Check whether a dropped packet comes from the source.
+
+    The packet must have entered through the source's port. If it arrived over a link instead, it must have
+    one of the source's addresses.
+    """
     has_its_mac = _may_be(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
         return has_its_mac or not source.via
@@ -127,7 +144,10 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
 
 
 def _crosses_once(names: HostNames, source: Sender) -> bool:
-    """Whether its packets keep their `in_port` all the way: links between bridges are patch ports."""
+    """Check whether the source's packets keep their `in_port` on the whole path.
+
+    They keep it if the links between the bridges are patch ports.
+    """
     topology = source.topology
     for owner, link in names.links.items():
         if owner.topology == topology.name and not set(link.ends) - topology.nodes.keys():
@@ -139,7 +159,10 @@ def _crosses_once(names: HostNames, source: Sender) -> bool:
 
 
 def _is_leaf(topology: Topology, link: Link) -> bool:
-    """A Linux bridge with one link to a bridge: what goes there does not come back."""
+    """Check whether the link leads to a Linux bridge that has no other link to a bridge.
+
+    A packet that is sent to such a Linux bridge does not come back.
+    """
     linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
     if len(linux) != 1:
         return False

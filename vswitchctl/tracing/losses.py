@@ -54,7 +54,7 @@ class Losses:
         self._size = size
 
     def before_end(self, end: str) -> Loss | None:
-        """Return the loss that keeps the packet from an end, or None if any copy of the packet arrives."""
+        """Return the loss that stops the packet from reaching `end`, or None if any copy of it arrives."""
         if not self._hosts.faults.blocks_packets:
             return None
         losses = [next(self._up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]

@@ -22,14 +22,15 @@ _GUARDS = {
     "dl_dst=01:80:c2:00:00:00": "may not send spanning tree BPDUs",
     "nd_target=::": "may not send a neighbour solicitation without a target address",
 }
-"""The reason for each flow that drops a kind of packet from any address, by a part of its match."""
+"""The reasons for the flows that drop a kind of packet regardless of its source address. Each key is a part
+of such a flow's match."""
 
 _INNER_MACS = {"arp_sha": "ARP", "nd_sll": "neighbour discovery", "nd_tll": "neighbour discovery"}
 _CLAIMED_ADDRESSES = {"arp_spa": "ARP", "nd_target": "a neighbour advertisement"}
 
 
 def refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, str]:
-    """Return the interface that sent the packet, and a predicate that says what it may not do."""
+    """Return the interface that sent the packet, and a phrase such as 'may not send ...' for the reason."""
     vlan_interface = f"{source.end}.{fields.get('dl_vlan')}"
     if source.is_end and source.topology.interface(vlan_interface) is not None:
         source = replace(source, end=vlan_interface)

@@ -22,9 +22,11 @@ ADDRESSED = frozenset(f"{kind}_{side}" for kind in ("nw", *_PORTED) for side in 
 
 
 class Translation(NamedTuple):
-    """What a packet was given. side: 'src' or 'dst'. before, after: address and port, '' where it has none.
+    """An address translation that was applied to a packet.
 
-    step: the flow that had conntrack do it. `is_new` is true if the packet opens a connection.
+    `side` is 'src' or 'dst'. `before` and `after` each contain an address and a port. The port is '' if the
+    packet has none. `step` is the step whose flow requested the translation from conntrack. `is_new` is true
+    if the packet opens a connection.
     """
 
     zone: int

@@ -13,7 +13,10 @@ from vswitchctl.tracing.translation import Translation
 
 
 class ConntrackLookup(NamedTuple):
-    """A pass through conntrack: zone, state and mark. known: of an entry that exists."""
+    """The zone, the state and the mark of one conntrack lookup.
+
+    `known` is true if the result comes from an existing conntrack entry.
+    """
 
     zone: int
     state: str
@@ -44,15 +47,20 @@ class Crossing(NamedTuple):
 
 @dataclass
 class Walk:
-    """The path of a packet. ends: the last step of each branch that goes no further, by number.
+    """The path of a packet. A step is identified by its index in `steps`.
 
-    reached: other ends of links -> the step that sent it there. commits: zones that store the connection.
-    before: for each step the one before it, -1 at the start. zone: of conntrack, which it had passed before.
-    translations: by NAT, in order. arrived: reached ends -> the packet's headers there.
+    `before` has the previous step of each step, or -1 for the start of the path. `ends` has the last step of
+    each branch that does not continue.
 
-    `exits` has all copies that were sent to each reached end. `crossings` is indexed by the first step on the
-    other bridge. `unresolved` describes each address whose MAC address the switch has not learned yet.
-    `mirror_ports` names the output port of a mirror for each step at which such a port drops the packet.
+    `reached` maps the far end of each link that the packet reached to the step that sent the packet there.
+    For each of these ends, `arrived` has the packet's headers, and `exits` has all copies that were sent to
+    it. `crossings` is indexed by the first step on the other bridge.
+
+    `commits` has the conntrack zones that store the connection. `zone` is the conntrack zone that the packet
+    had passed earlier. `translations` lists the NAT translations in order.
+
+    `unresolved` describes each address whose MAC address the switch has not learned yet. `mirror_ports` names
+    the output port of a mirror for each step at which such a port drops the packet.
     """
 
     steps: list[TraceStep] = field(default_factory=list)

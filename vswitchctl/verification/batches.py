@@ -9,12 +9,12 @@ from vswitchctl.errors import UserError
 from vswitchctl.tracing.path import Command
 
 AT_ONCE = 256
-"""Packets that are traced at the same time, on one connection to ovs-vswitchd."""
+"""At most this many packets are traced at the same time, on one connection to ovs-vswitchd."""
 
 R = TypeVar("R")
 
 Following = Generator[Command, str, R]
-"""Yields commands, is sent their output, and returns the result."""
+"""A generator that yields commands, receives the output of each command, and returns a result."""
 
 
 def together(
@@ -22,7 +22,10 @@ def together(
     many: Callable[[Sequence[Command]], list[str | UserError]],
     refused: Callable[[UserError], None],
 ) -> Iterator[R | None]:
-    """Run all of them concurrently, with one batch of commands a round; yields results, None if refused."""
+    """Run the generators concurrently, and send one batch of commands in each round.
+
+    Yield the result of each generator, or None for a generator that raised UserError.
+    """
     waiting = iter(following)
     active: list[tuple[Following[R], Command]] = []
     has_more = True

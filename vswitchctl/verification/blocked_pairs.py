@@ -23,7 +23,10 @@ class BlockedPairs:
         self._pairs.setdefault(cause, set()).add((source, destination))
 
     def views(self) -> tuple[BlockedView, ...]:
-        """Return one view for each cause. A fault that another one explains is counted with that fault."""
+        """Return one view for each cause.
+
+        If another fault explains a fault, the blocked pairs are listed under the explaining fault.
+        """
         groups: dict[str, set[tuple[str, str]]] = {}
         for cause, fault in self._faults.items():
             root = next((other for other in fault.explained_by if other in self._faults), cause)

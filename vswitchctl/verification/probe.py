@@ -63,10 +63,12 @@ def observe(
     quiet: float = QUIET,
     timeout: float = TIMEOUT,
 ) -> Observations:
-    """What all endpoints receive of each other. Takes `quiet` seconds where all has come, else `timeout`.
+    """Return the frames that the endpoints receive from each other. The topology must be applied.
 
-    complete: whether all has come. The topology must be applied. The namespaces in `absent` are left out.
-    Raises UserError where an endpoint's namespace or device is not there, or the caller is not root.
+    `complete` checks whether all expected frames have arrived. The call takes `quiet` seconds if they have
+    arrived, and `timeout` seconds otherwise. The namespaces in `absent` are left out.
+
+    Raises UserError if an endpoint's namespace or device is missing, or if the caller is not root.
     """
     with ExitStack() as stack:
         exchange = _Exchange(topology, absent, stack)

@@ -80,8 +80,8 @@ def probe_traffic(
 ) -> Heard:
     """Ask all at once. Takes `quiet` seconds where all that is wanted answers, else `timeout`.
 
-    The namespaces in `absent` are on other hosts. An echo reply from the address of such a target counts
-    as its answer.
+    The namespaces in `absent` are on other hosts. A target in such a namespace counts as having replied if an
+    echo reply arrives from its address.
 
     Raises UserError where a namespace or device is not there, or the caller is not root.
     """

@@ -64,9 +64,11 @@ MOST_OUTSIDE = 500
 
 
 class _Found(NamedTuple):
-    """delivered: it arrives, and so does its answer. walk: the one that `said` is about.
+    """The result of tracing a packet.
 
-    `delivered` and `said` are the result of the flows alone. `loss` is set if a fault loses the packet.
+    `delivered` is true if the packet and its reply both arrive. `said` is the decision about the path in
+    `walk`. `delivered` and `said` depend only on the flows. `loss` is set if the packet is lost because of a
+    fault.
     """
 
     delivered: bool
@@ -118,7 +120,7 @@ class VerifyService:
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, implied, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
-        # A mirror copies packets to its output port without asking the flows.
+        # A mirror copies packets to its output port regardless of the flows.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
         blocked = proof.blocked.views()
         view = VerifyView(

@@ -86,9 +86,10 @@ class Client(Transport):
     def _write(
         self, method: str, path: str, body: BaseModel | YamlFile | None, wait: float | None, **query: Any
     ) -> OperationView:
-        """Start an operation, and wait at most `wait` seconds for its end. Raises ApplyError if it fails.
+        """Start an operation, and wait at most `wait` seconds for it to finish.
 
-        The API limits the wait of a write. The rest of a longer wait follows the events of the operation.
+        The API limits how long a write request may wait. To wait longer, this method follows the events of
+        the operation. It raises ApplyError if the operation fails.
         """
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
         operation = self.one(method, path, OperationView, body, wait=first_wait, **query)

@@ -46,7 +46,10 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
 
 
 def _open_sockets(addresses: Mapping[str, str], stack: ExitStack) -> dict[str, socket.socket]:
-    """Open a socket in each namespace that exists. It is not connected, so only a reply makes it readable."""
+    """Open a socket in each namespace that exists.
+
+    The sockets are not connected, so only a reply makes a socket readable.
+    """
     sockets = {}
     for namespace, address in addresses.items():
         try:

@@ -163,7 +163,10 @@ class Connection:
             self._mark(uuid)
 
     def refresh(self, timeout: float, uuids: Collection[str] | None = None) -> None:
-        """Read these domains, or everything, and wait. Some changes, such as a link state, cause no event."""
+        """Read the domains in `uuids` again, and wait for the result. Without `uuids`, read everything.
+
+        libvirt sends no event for some changes, such as a new link state.
+        """
         with self._wake:
             self._refreshes += 1
             wanted = self._refreshes

@@ -106,7 +106,10 @@ class LibvirtDriver:
         self._connection(domain).ask_incoming(domain.uuid)
 
     def refresh(self, uuids: AbstractSet[str] | None = None, timeout: float = REFRESH_SECONDS) -> None:
-        """Read these domains, or everything, because some changes cause no event. Block until the timeout."""
+        """Read the domains in `uuids` again, because some changes cause no event.
+
+        Without `uuids`, read everything. The call blocks for at most `timeout` seconds.
+        """
         until = time.monotonic() + timeout
         for connection in self._connections:
             own_uuids = None if uuids is None else uuids & connection.told.domains.keys()

@@ -150,7 +150,10 @@ class OpenFlowDriver:
             return FlowDump(everything(channel, self._limits.silence, tables))
 
     def dump_of(self, bridge: str, cookies: Collection[int]) -> FlowDump:
-        """As `dump`, for the flows with these cookies. At least one cookie is needed. Raises Unreachable."""
+        """Return the flows that have these cookies, with their counters.
+
+        `cookies` must not be empty. Raises Unreachable.
+        """
         with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
             return FlowDump(flows_of(channel, cookies, self._limits.silence))
 

@@ -49,8 +49,8 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
     """Return the frames for a NIC that ignored `unicast_probe`, perhaps because its MAC address differs.
 
-    Some systems also ignore ARP packets that contain their own MAC address. They receive an ordinary request
-    from the subnet's own address, which no host has.
+    Some systems also ignore ARP packets that contain their own MAC address. For these systems, the result
+    includes an ordinary ARP request. Its sender is the network address of the subnet, which no host uses.
     """
     interface = ip_interface(address)
     target = str(interface.ip)

@@ -33,8 +33,9 @@ class ProbeTarget:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """`senders` maps each device to the IP addresses that its VM used, and these to the VM's MAC address.
+    """The addresses that the probed VMs used.
 
+    `senders` has a mapping for each device. It maps each IP address that the VM used to the VM's MAC address.
     `is_complete` is False if replies may have been lost because the host received too many frames.
     """
 

@@ -7,10 +7,10 @@ from vswitchctl.model.topology import Topology
 
 
 def host_causes(host: str) -> tuple[str, ...]:
-    """Return the causes for which a host forwards nothing."""
+    """Return the causes that can stop a host from forwarding traffic."""
     return host_cause(host), switch_cause(host)
 
 
 def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]:
-    """Return the causes for which an uplink of a host carries nothing."""
+    """Return the causes that can stop an uplink of a host from carrying traffic."""
     return *host_causes(host), uplink_cause(host, topology.name, f"nodes/{uplink}")

@@ -20,15 +20,18 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
-"""A peer that was not missing at the last observation has this many seconds to be heard. Open vSwitch needs
-up to 700 ms to report the first heartbeats after an apply."""
+"""The observer waits this many seconds for the heartbeats of a peer that was not missing at the last
+observation. Open vSwitch needs up to 700 ms to report the first heartbeats after an apply."""
 
 Heard = Mapping[int, Collection[int]]
 """Maps the mark of each uplink of this host to the marks that the uplink receives."""
 
 
 class GatewayObserver:
-    """Reads the heartbeats from the result of the last pass. Each change of them starts a new pass."""
+    """Reads the heartbeats from the result of the last reconcile pass.
+
+    Each change in the received heartbeats starts a new pass.
+    """
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
@@ -68,7 +71,10 @@ class GatewayObserver:
                     yield stored.topology, gateway
 
     def _wait_for_heartbeats(self, gateways: Sequence[Gateway]) -> Pass:
-        """Return a pass in which no further peer is missing, or the last pass after HEARTBEAT_TIMEOUT."""
+        """Wait for a reconcile pass in which no peer is newly missing, and return that pass.
+
+        After HEARTBEAT_TIMEOUT, return the latest pass.
+        """
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.current()
         while True:
@@ -119,7 +125,10 @@ def _without_switch(topology: Topology, gateway: Gateway, host: str, bridge: str
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: Heard, stopped: Collection[int], is_active: bool
 ) -> HealthView:
-    """Return the health of a gateway whose bridges work. `stopped` marks the peers without a daemon."""
+    """Return the health of a gateway whose bridges work.
+
+    `stopped` contains the marks of the peers whose daemon is not running.
+    """
     view, own = _view(topology, gateway), gateway.own
     if own is None or not gateway.peers:
         return view(health=Health.OK)
@@ -139,7 +148,7 @@ def judge_gateway(
     else:
         symptom = f"gets no reply from the daemon of {names}, which therefore cannot take over"
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
-    # If this host hears any peer, its own connection works and explains nothing.
+    # If this host receives heartbeats from any peer, its own uplink works and cannot be the cause.
     suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
     causes = [
         cause for suspect in suspects for cause in uplink_causes(topology, suspect.host, suspect.uplink)

@@ -21,14 +21,15 @@ from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)
-"""A drop counts for this many seconds. A resolver tries again after 5 s (resolv.conf(5)), and TCP sends its
-first retries after 1, 2 and 4 s (RFC 6298)."""
+"""A dropped connection counts as recent for this many seconds. A resolver tries again after 5 s
+(resolv.conf(5)), and TCP sends its first retries after 1, 2 and 4 s (RFC 6298)."""
 
 MIN_CONNECTIONS: Final = 256
 """A router with fewer connections cannot have used all ports of a range."""
 
 REMAINING_SHARE: Final = 0.9
-"""The pool counts as full between the retries while this share of the router's connections remains."""
+"""Between the retries of clients, the pool still counts as full if the router has at least this fraction of
+the connections that it had during the drops."""
 
 
 class NatUsage(NamedTuple):
@@ -48,7 +49,8 @@ class NatJudge:
 
     def __init__(self) -> None:
         self._peaks: dict[Owner, int] = {}
-        """The value is 0 if the limit caused the drops, because the limit itself shows when that ends."""
+        """The highest number of connections of each router during its drops. The value is 0 if the connection
+        limit caused the drops, because a comparison with the limit then shows when the drops end."""
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
         view = partial(
@@ -80,7 +82,10 @@ class NatJudge:
         )
 
     def _drops_continue(self, owner: Owner, usage: NatUsage, at_limit: bool) -> bool:
-        """Check for a recent drop, or for an older drop whose cause remains: clients retry ever later."""
+        """Check for a recent drop, or for an older drop whose cause still exists.
+
+        An older drop matters because clients wait longer before each retry.
+        """
         if usage.drop_age is None:
             self._peaks.pop(owner, None)
             return False

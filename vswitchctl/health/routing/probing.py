@@ -52,7 +52,8 @@ class _BridgeProbes:
     def replied(self) -> set[Address]:
         """Return the next hops that have replied since the first read, and whose MAC the bridge knows."""
         packets, cookies = self._read()
-        # A pass may replace a flow and reset its counter, so a lower counter also shows a new packet.
+        # A reconcile pass may replace a flow and reset its counter. A counter that has decreased but is not 0
+        # therefore also shows a new packet.
         counted = {key for key, count in packets.items() if count not in (0, self._packets_before.get(key))}
         return {
             address_of(probe)

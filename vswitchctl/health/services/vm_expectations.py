@@ -41,7 +41,10 @@ class ExpectedInterface:
 
 @dataclass(frozen=True, slots=True)
 class RefusedNic:
-    """A NIC that names a network in libvirt and could not join it. `cause` is set if another fault is why."""
+    """A NIC that names a network in libvirt, but could not join that network.
+
+    `cause` is set if another fault caused the refusal.
+    """
 
     owner: Owner
     name: str

@@ -51,7 +51,7 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
 
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
-    """Judge an interface whose MAC address none of the running VM's NICs has."""
+    """Judge an interface if the running VM has no NIC with the interface's MAC address."""
     if expected.has_joined:  # The host is about to delete the interface from the topology.
         return Verdict(Health.INACTIVE, f"no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"

@@ -1,4 +1,4 @@
-"""Tell a bond that is still negotiating LACP from a bond whose switch does not negotiate."""
+"""Distinguish a bond that is still negotiating LACP from a bond whose switch does not negotiate."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ class LacpNegotiations(Watcher):
         self.record({key: bond for done in passes if done.ovs for key, bond in done.ovs.bonds.items()})
 
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:
-        """Record the state of all bonds. A member that has had a partner gets no more time."""
+        """Record the state of all bonds.
+
+        A member that has already had an LACP partner no longer counts as negotiating.
+        """
         now = time.monotonic()
         with self._lock:
             self._up_since = {

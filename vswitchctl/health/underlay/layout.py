@@ -51,7 +51,11 @@ class UplinkPlace(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The uplinks of all hosts by name, the place of each node, and the tunnel address of each place."""
+    """The uplinks and tunnel addresses of a topology. A place is a host or a remote switch.
+
+    `uplinks` has the uplinks of all hosts by name. `places` maps each node to its place, and `addresses` maps
+    each place to its tunnel address.
+    """
 
     uplinks: Mapping[str, UplinkPlace]
     places: Mapping[str, str]

@@ -34,7 +34,10 @@ class PeerState:
     parts: Mapping[str, PartView] = field(default_factory=dict)
 
     def has_applied(self, stored: Stored) -> bool:
-        """Check that the host has the topology's flows. A pending part only waits for a device."""
+        """Check that the host has installed the topology's flows.
+
+        A host on which the topology is pending has the flows, and is only waiting for a device.
+        """
         part = self.parts.get(stored.topology.name)
         return part is not None and (part.generation >= stored.generation or part.status is Status.PENDING)
 

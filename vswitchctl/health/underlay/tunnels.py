@@ -46,8 +46,8 @@ LATE_PEER_INTERVAL: Final = scaled(0.1)
 class TunnelGroup:
     """The tunnels of one topology from this host, or from a remote switch, to one peer.
 
-    `failed` holds the ports that BFD reports as down, and `starting` the ports that have never been up yet.
-    A port that is in both has used up its time to start. `is_known` is False without a state from the switch.
+    `failed` holds the ports that BFD reports as down. `starting` holds the ports that have never been up. A
+    port is in both lists if it did not come up in time. `is_known` is False if the switch reported no state.
     """
 
     stored: Stored

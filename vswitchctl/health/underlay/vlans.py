@@ -29,7 +29,8 @@ MAX_PATHS: Final = 160
 
 FIRST_TIMEOUT: Final = scaled(0.2)
 SECOND_TIMEOUT: Final = scaled(0.8)
-"""The silent paths are probed again after their hosts have said that they should reply."""
+"""The timeout of the second round of probes. The observer repeats the probes that got no reply after it has
+asked the other hosts whether their switches should reply."""
 
 
 def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
@@ -120,7 +121,10 @@ def _has_flows(snapshot: HostSnapshot, uplink: UplinkPlace) -> bool:
 
 
 def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> Iterator[HealthView]:
-    """Return the health of the VLANs of one uplink. Each silent peer has a view with its own explanations."""
+    """Return the health of the VLANs of one uplink.
+
+    Each peer that does not reply gets a separate view, which lists the possible causes for that peer.
+    """
     by_network = defaultdict[str, list[VlanPath]](list)
     by_peer = defaultdict[str, list[VlanPath]](list)
     for path in paths:

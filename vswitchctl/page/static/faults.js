@@ -62,7 +62,7 @@ export function placeFaults(network, faults) {
   if (!faults.length) return;
   const hosts = new Map(network.hosts.map((host) => [host.name, host]));
   const cables = cablesOf(network);
-  // Every host reports that it has lost a dead host. The map marks only the cause of such faults.
+  // If a host is down, all other hosts report faults too. The map marks only the cause of such faults.
   const causes = new Set(faults.filter((fault) => fault.health === "down" && endsOf(fault).length === 1).map(({ cause }) => cause));
   const ownFaults = faults.filter((fault) => endsOf(fault).length === 1 || !fault.explained_by?.some((cause) => causes.has(cause)));
   const suspectsOf = suspects(ownFaults);
@@ -122,7 +122,7 @@ function cablesWith(fault, node, hosts, network, cables) {
 }
 
 /**
- * Return a fault as it affects a larger element, which keeps working in part.
+ * Return the fault with "down" changed to "degraded", for a larger element that still works in part.
  * @param {Part} fault
  */
 function degraded(fault) {

@@ -99,7 +99,8 @@ async function nodeHealth(node, { network, health, signal }) {
 }
 
 /**
- * Keep the health of a node up to date while its panel is shown. A change such as the start of a VM is no change of the faults.
+ * Keep the health of a node up to date while its panel is shown.
+ * This function polls, because some events, such as the start of a VM, change the health but not the faults.
  * @param {HTMLElement} target
  * @param {MapNode} node
  * @param {Context} context

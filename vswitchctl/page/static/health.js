@@ -67,7 +67,8 @@ export class Health extends EventTarget {
   }
 
   /**
-   * Return the problems, the worst first. Until the status has caught up with the faults, each unexplained cause is one problem.
+   * Return the problems, with the worst problem first.
+   * While the status is older than the faults, each cause that no other cause explains is one problem.
    * @returns {Problem[]}
    */
   problems() {
@@ -106,7 +107,7 @@ export class Health extends EventTarget {
   async #readFaults() {
     const lateTimer = window.setTimeout(() => {
       this.#setFailed("a host is slow to reply");
-      void this.#readStatusIfDue(); // The status waits less long for a silent host, and names it.
+      void this.#readStatusIfDue(); // GET /status has a shorter timeout, and names the silent host.
     }, LATE_TIMEOUT_MS);
     try {
       const reply = await send("/health", { query: { faults: true }, signal: AbortSignal.timeout(REPLY_TIMEOUT_MS) });
@@ -128,7 +129,10 @@ export class Health extends EventTarget {
     if (hasChanged) this.dispatchEvent(new Event("faults"));
   }
 
-  /** @param {string} reason The known faults stay, because they may still exist. */
+  /**
+   * Record that the health could not be read. The known faults are kept, because they may still exist.
+   * @param {string} reason
+   */
   #setFailed(reason) {
     this.state = "failed";
     this.error = reason;
@@ -177,7 +181,8 @@ export class Health extends EventTarget {
     this.#statusProblems = status?.problems ?? [];
     this.#statusSignature = signature;
     this.#announce();
-    // The status only counts the warnings. Doctor waits for a silent host, so the previous warnings stay while a host is down.
+    // GET /status returns only the number of warnings, and GET /doctor returns their texts. GET /doctor
+    // would wait for a silent host, so the previous warnings are kept while a host is down.
     if (status?.warnings && this.#statusProblems.some(({ kind, severity }) => kind === "host" && severity === "down")) return;
     const findings = /** @type {Finding[]} */ (!status || status.warnings ? await get("/doctor", options) : []);
     this.findings = findings.filter(({ level, cause }) => (status ? level === "warning" && !cause : level !== "ok"));

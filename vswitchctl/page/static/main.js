@@ -131,7 +131,7 @@ function draw() {
 }
 
 /**
- * Fill the panel anew if it is one of these, and not while the keyboard's focus is on one of its controls.
+ * Fill the panel again if it is in `names`, unless one of its controls has the keyboard focus.
  * @param {Set<string>} names
  */
 function renewPanel(names) {

@@ -1,9 +1,12 @@
 /** The colors and the style sheet of the map. */
 
-/** That of the page, which the browser has found already when the map is drawn. */
+/** The map uses the font of the web UI, which the browser has already found when the map is drawn. */
 const FONT = "system-ui, sans-serif";
 
-/** @type {Map<string, string>} colors of the page's theme by name: to compute them takes time for each dot */
+/**
+ * A cache of the theme's colors by name. Computing a color for each dot would be slow.
+ * @type {Map<string, string>}
+ */
 export const colors = new Map();
 
 /**

@@ -14,7 +14,8 @@ const PROTOCOLS = ["icmp", "tcp", "udp", "sctp"];
 
 /**
  * @param {import("./main.js").Context} context
- * @param {...string} rest topology and node of the source, of the destination, protocol and port. A node may name its interface: "web1:eth0".
+ * @param {...string} rest The topology and the node of the source, the topology and the node of the
+ *   destination, the protocol, and the port. A node may include an interface: "web1:eth0".
  */
 export async function path(context, ...rest) {
   const { network, panel, signal, go } = context;

@@ -221,7 +221,8 @@ _LISTS: Final[Mapping[str, tuple[str, Callable[[Any], str], Collection[str], str
     "routes": ("route", lambda route: str(route.to), {"to"}, ""),
     "forwards": ("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
 }
-"""For each list: the kind and the name of its items, the keys in that name, and the prefix in the sources."""
+"""Each value describes the items of one list. It contains their kind, a function that returns an item's name,
+the keys that this name includes, and the prefix of the item's key in the sources."""
 
 
 def _differing(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
@@ -241,7 +242,10 @@ def _at(items: Sequence[Any], index: int | None) -> Any:
 
 
 def _number(old_index: int | None, new_index: int | None) -> int:
-    """Return an item's position from 1: in the new list, or in the old list if the item is removed."""
+    """Return an item's position in the new list, or in the old list if the item is removed.
+
+    The first item has the position 1.
+    """
     return 1 + ((old_index or 0) if new_index is None else new_index)
 
 

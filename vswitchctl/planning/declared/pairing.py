@@ -18,7 +18,7 @@ MAX_EDITED_KEYS: Final = 2
 """If more keys differ between two rules, one rule was removed and another rule was added."""
 
 MAX_EDIT_DISTANCE: Final = 10
-"""The number of new rules among which the edited version of an old rule is searched."""
+"""The search for the edited version of an old rule examines at most this many new rules."""
 
 
 def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[Any], str]) -> list[Pair]:
@@ -42,7 +42,8 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
 
     A rule that only has another number, because rules before it were added or removed, is not yielded.
     """
-    # This saves time, and SequenceMatcher would not match rules that are frequent in a long list.
+    # Skipping the equal rules at both ends saves time. In addition, SequenceMatcher would not match rules
+    # that occur often in a long list.
     old_middle, new_middle = _differing_middle(old, new)
     old_meanings = {index: meaning(old[index]) for index in old_middle}
     new_meanings = {index: meaning(new[index]) for index in new_middle}

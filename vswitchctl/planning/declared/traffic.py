@@ -119,7 +119,10 @@ def _through_nat(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iter
 
 
 def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath, set[Traffic]]:
-    """Return the traffic that the ACLs allow on each path through NAT. The next hop stands for the peer."""
+    """Return the traffic that the ACLs allow on each path through NAT.
+
+    The address of the next hop is used as the address of the outside peer.
+    """
     paths = defaultdict[_NatPath, set[Traffic]](set)
     if not any(router.outside for router in topology.routers.values()):
         return paths
@@ -127,7 +130,8 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
         if way.service:
             paths[True, way.end, way.address, way.service].add(way.traffic)
     rulings = Rulings(topology)
-    # `outside_ways` tries only a few ports, so with the ACLs it would omit paths that other ports can use.
+    # `outside_ways` tries only a few ports. The ACLs are removed for this call, because it would otherwise
+    # omit the paths that the ACLs allow only for other ports.
     for way in outside_ways(topology.model_copy(update={"acls": {}})):
         interface = topology.interface(way.end)
         if interface is not None and not way.service:
