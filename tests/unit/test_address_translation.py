@@ -178,5 +178,5 @@ def test_a_trace_translates_as_conntrack_does() -> None:
     new = asked_for(
         ["ct_clear", "ct(commit,table=57,nat(src=198.51.100.10-198.51.100.13,persistent))"], asked, 1
     )
-    assert new == Translation(1, "src", ("10.1.0.11", "50000"), ("198.51.100.10", "50000"))
+    assert new == Translation(1, "src", ("10.1.0.11", "50000"), ("198.51.100.10", "50000"), is_new=True)
     assert asked_for(["ct(table=57,nat)"], asked, 1) is None

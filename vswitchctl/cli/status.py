@@ -94,7 +94,7 @@ def _print_problem(problem: ProblemView) -> None:
     lines = [f"  Where:  {'; '.join(place)}"] if place else []
     lines += [f"  Also:   {consequence}" for consequence in problem.consequences[:MAX_LISTED]]
     if len(problem.consequences) > MAX_LISTED:
-        lines.append(f"  Also:   {len(problem.consequences) - MAX_LISTED} more faults have this cause")
+        lines.append(f"          and {len(problem.consequences) - MAX_LISTED} more")
     print_lines([*lines, *([f"  Remedy: {problem.remedy}"] if problem.remedy else []), ""])
 
 

@@ -95,7 +95,7 @@ def trace(
     """Trace a packet and its reply through the switch: every flow on the way, and the one that decides.
 
     Exits with 2 where it does not arrive, or its answer does not; with --live, where something was dropped.
-    A packet also fails to arrive if a fault loses it, such as an uplink without a carrier.
+    This includes a packet that is lost because of a fault, such as an uplink without a carrier.
     """
     from vswitchctl.model.trace import TraceRequest, TraceView
 

@@ -37,7 +37,7 @@ HEALTH_AREAS = (bonds.findings, underlay.findings, libvirt.findings, services.fi
 
 
 def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView, ...]:
-    """Return the results of all checks. Set `has_health` if the caller adds those of the health monitor."""
+    """Return the results of all checks. Set `has_health` if the caller adds the health monitor's results."""
     areas = [area for area in AREAS if not (has_health and area in HEALTH_AREAS)]
     return (*_daemon(facts), *(finding for area in areas for finding in area(facts)))
 

@@ -20,13 +20,22 @@ def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
             faults_by_cause[view.cause].append(view)
     own_faults: dict[str, list[HealthView]] = defaultdict(list)
     consequences: dict[str, list[HealthView]] = defaultdict(list)
+    for cause, root in root_causes(faults_by_cause).items():
+        faults = faults_by_cause[cause]
+        (own_faults if root == cause else consequences)[root] += faults
+    return [_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
+
+
+def root_causes(faults_by_cause: _FaultsByCause) -> dict[str, str]:
+    """Map each cause to the cause at the end of its chain of explanations, which may be the cause itself."""
     explanations = _explanations(faults_by_cause)
-    for cause, faults in faults_by_cause.items():
+    roots = {}
+    for cause in faults_by_cause:
         root = cause
         while root in explanations:
             root = explanations[root]
-        (own_faults if root == cause else consequences)[root] += faults
-    return [_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
+        roots[cause] = root
+    return roots
 
 
 def _explanations(faults_by_cause: _FaultsByCause) -> dict[str, str]:

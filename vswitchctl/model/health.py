@@ -87,7 +87,7 @@ class HealthView(OnHost):
     explained_by: tuple[str, ...] = Field(
         (), description="Other causes. If one of them is present, this fault is a consequence of it."
     )
-    blocks: tuple[Blockage, ...] = Field((), description="The packets that the fault loses.")
+    blocks: tuple[Blockage, ...] = Field((), description="The packets that are lost because of the fault.")
 
     @property
     def is_fault(self) -> bool:

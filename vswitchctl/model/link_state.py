@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from enum import Enum
 
+from vswitchctl.model.placement import is_switch
+
 
 class LinkState(Enum):
     """Whether a device can carry frames. Each value continues a sentence that begins with the device."""
@@ -14,11 +16,10 @@ class LinkState(Enum):
     MISSING = "does not exist"
 
     def remedy(self, device: str, host: str) -> str:
-        """Return the instruction that repairs a device in this state."""
+        """Return the instruction that repairs a device in this state. `host` may be a remote switch."""
+        place = f"{'switch' if is_switch(host) else 'host'} {host}"
         if self is LinkState.DISABLED:
-            return f"On host {host}, run: ip link set {device} up"
+            return f"On {place}, run: ip link set {device} up"
         if self is LinkState.MISSING:
-            return (
-                f"List the devices of host {host} with 'ip -br link', and correct the name in the topology."
-            )
-        return f"Check the cable of {device} on host {host}, and its port on the physical switch."
+            return f"List the devices of {place} with 'ip -br link', and correct the name in the topology."
+        return f"Check the cable of {device} on {place}, and its port on the physical switch."

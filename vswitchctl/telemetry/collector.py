@@ -157,7 +157,7 @@ def _members(last: Pass) -> list[_Row]:
 def _service_rows(views: Iterable[HealthView]) -> list[_Row]:
     """Return for each network with a DHCP service on this host whether that service replies."""
     return [
-        ((view.topology, view.name), float(not view.is_fault))
+        ((view.topology, view.name), float(view.health is Health.OK))
         for view in views
         if view.kind == "dhcp" and view.name
     ]

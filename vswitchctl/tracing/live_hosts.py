@@ -36,7 +36,7 @@ def hosts_of_endpoints(intent: Intent, query: LiveQuery) -> list[str]:
 
 
 def hosts_to_watch(intent: Intent, query: LiveQuery, known: Collection[str]) -> list[str]:
-    """Return the hosts that may drop the packets of a query, beginning with those of its endpoints."""
+    """Return the hosts that may drop the packets of a query, beginning with the endpoints' hosts."""
     named = [stored for text in (query.source, query.to) if text for stored, _ in named_nodes(intent, text)]
     others = sorted({host for stored in named or intent.values() for host in stored.hosts})
     return [host for host in dict.fromkeys([*hosts_of_endpoints(intent, query), *others]) if host in known]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from vswitchctl.health.problems import root_causes
 from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.trace import FaultView
 from vswitchctl.model.verify import BlockedView
@@ -28,8 +29,7 @@ class BlockedPairs:
         If another fault explains a fault, the blocked pairs are listed under the explaining fault.
         """
         groups: dict[str, set[tuple[str, str]]] = {}
-        for cause, fault in self._faults.items():
-            root = next((other for other in fault.explained_by if other in self._faults), cause)
+        for cause, root in root_causes({cause: [fault] for cause, fault in self._faults.items()}).items():
             groups.setdefault(root, set()).update(self._pairs[cause])
         return tuple(
             BlockedView(fault=fault_view(self._faults[cause]), pairs=tuple(sorted(pairs)))

@@ -64,7 +64,7 @@ class _Domains:
 
 @dataclass(slots=True)
 class _Evidence:
-    """What one observation has measured. `senders` has an entry for each TAP device that was probed."""
+    """The measurements of one observation. `senders` has an entry for each TAP device that was probed."""
 
     snapshot: HostSnapshot
     ports: Mapping[Owner, Sequence[PortKey]]

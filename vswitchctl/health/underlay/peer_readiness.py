@@ -28,7 +28,7 @@ _PARTS: Final = Question(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT)
 
 @dataclass(frozen=True, slots=True)
 class PeerState:
-    """What a host has replied. `parts` maps the name of each topology to its state on that host."""
+    """The reply of a host. `parts` maps the name of each topology to its state on that host."""
 
     is_older: bool = False
     parts: Mapping[str, PartView] = field(default_factory=dict)

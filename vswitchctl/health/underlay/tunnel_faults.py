@@ -14,7 +14,7 @@ from vswitchctl.model.topology import Host
 
 
 class Diagnosis(NamedTuple):
-    """What is wrong, and what to do about it."""
+    """The reason and the remedy of a fault."""
 
     reason: str
     remedy: str
