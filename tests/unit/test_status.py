@@ -42,6 +42,7 @@ def test_a_chain_of_consequences_is_one_problem():
 def test_two_hosts_that_see_one_cause_are_one_problem():
     (problem,) = group_faults([fault("tunnel", health="degraded"), fault("tunnel", host="hv2")])
     assert (problem.hosts, problem.severity) == (("hv1", "hv2"), "down")
+    assert problem.consequences == ()
 
 
 def test_a_fault_does_not_hide_a_cause_that_it_explains_only_in_part():
@@ -146,6 +147,21 @@ def test_show_has_the_health_and_its_reason(broken, noun):
     assert "HEALTH" in output
     assert "down: switch is broken on hv1" in output.splitlines()
     assert '"health": "down"' in broken.run("show", *noun, "--json").out
+
+
+def test_a_fault_degrades_only_the_objects_that_contain_its_part(cli, api):
+    cli.run("apply", "--yes", cli.write_topology())
+    (network,) = (view["name"] for view in json.loads(cli.run("show", "networks", "--json").out))
+
+    def health_with(part):
+        api.service.health_views = (HealthView(kind="host", name="hv1", host="hv1", health="ok"), part)
+        nouns = ("hosts", "topologies", "networks")
+        return [json.loads(cli.run("show", noun, "--json").out)[0]["health"] for noun in nouns]
+
+    next_hop = fault("router", kind="next-hop", topology="pair", entity="routers/edge")
+    assert health_with(next_hop) == ["ok", "degraded", None]
+    uplink = fault("eno1", kind="uplink", topology="pair", entity="nodes/up", networks=(network,))
+    assert health_with(uplink) == ["degraded", "degraded", "degraded"]
 
 
 def test_status_exits_with_1_only_if_there_is_a_problem(broken, api):

@@ -14,7 +14,7 @@ from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOptio
 from vswitchctl.cli.common.document import plan_file
 from vswitchctl.cli.common.output import ask_yes_or_no, console, error_line, is_plain, print_json, print_text
 from vswitchctl.cli.confirm import ask_to_confirm
-from vswitchctl.cli.plan import VerboseOption, declared_part, show_plan
+from vswitchctl.cli.plan import VerboseOption, declared_part, flow_total, show_plan
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.time_scale import scaled
 
@@ -139,7 +139,7 @@ def _done(last: OperationView, plan: PlanView | None) -> str:
     """An operation counts the changes of the host that was asked."""
     count, where = last.total, ""
     if last.hosts and plan is not None:
-        count, where = len(plan.changes), f" on {len(last.hosts) + 1} hosts"
+        count, where = len(plan.changes) + flow_total(plan), f" on {len(last.hosts) + 1} hosts"
     elif last.hosts:
         where = " on the host that was asked"
     changes = f"{count} change{'' if count == 1 else 's'}{where}, {last.seconds:.1f} s"

@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 CHANGES = 2
 """Exit code of a plan with changes, as `terraform plan -detailed-exitcode` has it."""
 
+OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
+"""Objects of these kinds lead to systems that the summary of the impact does not know."""
+
 VerboseOption = Annotated[
     bool,
     typer.Option("--verbose", "-v", help="Also show the devices, ports and flow counts, and all list items."),
@@ -135,6 +138,8 @@ def _closing_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
     yield from address_lines(declared.addresses, verbose=verbose)
     if not all(change.cosmetic for change in declared.changes):
         yield from traffic_lines(declared.traffic, verbose=verbose)
+        if view.generation and any(change.kind in OUTWARD_KINDS for change in declared.changes):
+            yield [("Traffic to systems outside the topology may also change. It is not listed.", "yellow")]
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
@@ -159,21 +164,22 @@ def _warning_lines(view: PlanView) -> Iterator[Line]:
 
 
 def _repair_text(view: PlanView, verbose: bool) -> str:
-    counts = ((len(_device_actions(view)), "device"), (_flow_total(view), "flow"))
+    counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hint = "" if verbose else " Add --verbose for details."
     return f"A host has drifted from the topology. An apply would repair {repaired}.{hint}"
 
 
 def _device_counts(view: PlanView) -> str:
-    return f"{action_counts(_device_actions(view))}, {counted(_flow_total(view), 'flow')}"
+    return f"{action_counts(_device_actions(view))}, {counted(flow_total(view), 'flow')}"
 
 
 def _device_actions(view: PlanView) -> list[str]:
     return [change.action for change in view.changes if change.kind != "flow"]
 
 
-def _flow_total(view: PlanView) -> int:
+def flow_total(view: PlanView) -> int:
+    """Return the number of flows that the plan adds, changes or removes."""
     return sum(count.add + count.change + count.remove for count in view.flows)
 
 

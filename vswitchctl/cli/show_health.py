@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, Final
 
 from vswitchctl.model.health import Health, HealthView, worst_health
 from vswitchctl.model.views import (
     BridgeView,
-    EntityStatus,
     HostView,
     LinkView,
     PortView,
@@ -19,6 +18,9 @@ from vswitchctl.model.views import (
 )
 
 _Key = tuple[str, ...]
+
+_PARTS_OF_A_HOST: Final = frozenset({"switch", "libvirt", "uplink", "bond", "dhcp"})
+"""The faults of other kinds, such as a dead next hop, are not faults of the host that observes them."""
 
 
 class HealthIndex:
@@ -42,12 +44,24 @@ class HealthIndex:
             return HealthView(kind="host", name=view.name, health=Health.DOWN)
         if worst is not None and not worst.is_fault and getattr(view, "status", None) is Status.STALE:
             return HealthView(kind="host", name="", health=Health.UNKNOWN)  # Some host did not report.
+        if worst is not None and worst.health is Health.DOWN and _works_without(view, worst):
+            return worst.model_copy(update={"health": Health.DEGRADED})
         return worst
 
 
+def _works_without(view: Any, part: HealthView) -> bool:
+    """Check whether the object has many parts, and still carries some traffic if this part is down."""
+    entity = getattr(view, "entity", "")
+    has_many_parts = isinstance(view, HostView | TopologyView) or entity.startswith(("networks/", "routers/"))
+    return has_many_parts and part.kind != "switch"
+
+
 def _keys_of_part(part: HealthView) -> Iterator[_Key]:
-    if part.is_fault or part.kind == "host":
+    is_own_tunnel_end = part.kind == "tunnel" and part.entity == f"hosts/{part.host}"
+    if part.kind == "host" or (part.is_fault and (part.kind in _PARTS_OF_A_HOST or is_own_tunnel_end)):
         yield "host", part.host
+    if part.is_fault and part.kind == "tunnel":
+        yield "tunnels", part.topology
     if part.is_fault or part.kind == "switch":
         yield "topology", part.topology
     yield from (("port", part.host, port) for port in part.ports)
@@ -59,7 +73,7 @@ def _keys_of_part(part: HealthView) -> Iterator[_Key]:
     if part.kind == "vm-interface":
         node = part.entity.partition("/")[2].partition(":")[0]
         yield "entity", part.topology, f"nodes/{node}"
-    for network in {blockage.network for blockage in part.blocks if part.kind == "vlan"}:
+    for network in {*part.networks, *(blockage.network for blockage in part.blocks if part.kind == "vlan")}:
         yield "entity", part.topology, f"networks/{network}"
 
 
@@ -76,7 +90,8 @@ def _keys_of_view(view: Any, topology: str) -> Iterator[_Key]:
         yield "entity", view.topology, f"links/{view.name}"
         yield from (("endpoint", view.host, view.topology, end) for end in (view.a, view.b))
         yield from (("port", view.host, device) for device in re.findall(r"[\w.-]+", view.devices))
-    elif isinstance(view, EntityStatus):
-        yield "entity", topology, view.entity
     elif hasattr(view, "entity"):
-        yield "entity", view.topology, view.entity
+        topology = topology or view.topology
+        yield "entity", topology, view.entity
+        if view.entity.startswith("networks/"):  # Any network of the topology may use its tunnels.
+            yield "tunnels", topology

@@ -73,8 +73,11 @@ def _leads_to(start: str, goal: str, explanations: Mapping[str, str]) -> bool:
 
 def _problem(cause: str, faults: Sequence[HealthView], consequences: Sequence[HealthView]) -> ProblemView:
     worst = worst_health(faults) or faults[0]
-    other_reasons = dict.fromkeys(fault.reason for fault in (*faults, *consequences))
-    del other_reasons[worst.reason]
+    # Several hosts may report the same part. One of their reasons is enough.
+    reasons: dict[tuple[str, ...], str] = {}
+    for fault in (worst, *faults, *consequences):
+        reasons.setdefault((fault.cause, fault.topology, fault.entity, fault.name), fault.reason)
+    other_reasons = dict.fromkeys(reason for reason in reasons.values() if reason != worst.reason)
     return ProblemView(
         cause=cause,
         kind=worst.kind,

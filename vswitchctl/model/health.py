@@ -83,6 +83,7 @@ class HealthView(OnHost):
     remedy: str = Field("", description="What to do about a fault.")
     source: str | None = Field(None, description="The 'file:line' that declares the entity, if it is known.")
     ports: tuple[str, ...] = Field((), description="The names of the switch ports that belong to the part.")
+    networks: tuple[str, ...] = Field((), description="The networks that an uplink or a bond carries.")
     cause: str = Field("", description="Faults with the same cause are one problem, also across hosts.")
     explained_by: tuple[str, ...] = Field(
         (), description="Other causes. If one of them is present, this fault is a consequence of it."

@@ -64,6 +64,7 @@ def _part(uplink: UplinkPlace) -> partial[HealthView]:
         kind="bond" if uplink.node.bonded else "uplink",
         name="+".join(uplink.node.interfaces),
         ports=tuple(dict.fromkeys((uplink.device_port.name, uplink.port.name))),
+        networks=tuple(dict.fromkeys(filter(None, (uplink.node.network, *uplink.node.trunk)))),
         cause=uplink.cause,
     )
 
