@@ -167,7 +167,9 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
     counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hint = "" if verbose else " Add --verbose for details."
-    return f"A host has drifted from the topology. An apply would repair {repaired}.{hint}"
+    # The cookie of a flow has the position of its route or NAT entry, so a new order also changes flows.
+    other_cause = "" if _device_actions(view) else ", or the file reorders routes or NAT entries"
+    return f"A host has drifted from the topology{other_cause}. An apply would repair {repaired}.{hint}"
 
 
 def _device_counts(view: PlanView) -> str:
