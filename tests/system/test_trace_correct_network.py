@@ -249,7 +249,7 @@ def test_a_query_does_not_reach_a_frozen_service(office: Stack) -> None:
     try:
         assert not resolves("plain", "plain.flat.internal", "10.2.0.254")
         for arguments in (("10.2.0.254", "--udp", "53"), ("--udp", "67")):
-            sentence = first_line(office, "plain", *arguments, code=1)
+            sentence = first_line(office, "plain", *arguments, code=2)
             assert sentence.startswith("lost at port ") and "reaches" not in sentence
         assert "reaches" in first_line(office, "open", "10.1.0.1", "--udp", "53")
     finally:

@@ -127,6 +127,15 @@ def test_a_result_is_cached_until_the_next_pass(monkeypatch):
     assert len(snapshots) == 2
 
 
+def test_an_uncached_observer_runs_for_each_request(monkeypatch):
+    monkeypatch.setattr(monitor, "CACHE_INTERVAL", 600)
+    snapshots = []
+    health = create_monitor(Observer(("switch",), lambda snapshot: snapshots.append(snapshot) or [], False))
+    health.views()
+    health.views()
+    assert len(snapshots) == 2
+
+
 @pytest.fixture
 def broken(cli: CommandLine, api):
     """A topology that is in sync, and whose bridge has a fault."""

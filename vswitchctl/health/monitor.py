@@ -33,10 +33,11 @@ class _Observation:
     views: Future[tuple[HealthView, ...]] = field(default_factory=Future)
     finished_at: float = 0.0
 
-    def is_reusable(self, pass_number: int) -> bool:
+    def is_reusable(self, observer: Observer, pass_number: int) -> bool:
         if not self.views.done():
             return True
-        return pass_number == self.pass_number and time.monotonic() - self.finished_at < CACHE_INTERVAL
+        is_recent = time.monotonic() - self.finished_at < CACHE_INTERVAL
+        return observer.is_cached and is_recent and pass_number == self.pass_number
 
 
 class HealthMonitor:
@@ -71,7 +72,7 @@ class HealthMonitor:
     def _start(self, observer: Observer, snapshot: HostSnapshot) -> _Observation:
         """Start an observation, unless one is running or has just finished."""
         observation = self._observations.get(observer)
-        if observation is None or not observation.is_reusable(snapshot.last_pass.number):
+        if observation is None or not observation.is_reusable(observer, snapshot.last_pass.number):
             observation = _Observation(snapshot.last_pass.number, time.monotonic() + OBSERVATION_TIMEOUT)
             self._observations[observer] = observation
             arguments = (observer, snapshot, observation)

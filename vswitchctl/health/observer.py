@@ -50,3 +50,4 @@ class Observer:
 
     kinds: tuple[PartKind, ...]
     observe: Callable[[HostSnapshot], Iterable[HealthView]]
+    is_cached: bool = True

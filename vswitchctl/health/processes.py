@@ -22,7 +22,8 @@ def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, 
     """Return the observers. `process_problems` describes the servers of this host that keep failing."""
     return [
         Observer(("host",), partial(_observe_host, sources, process_problems)),
-        Observer(("switch",), partial(_observe_switch, sources)),
+        # Readers use the switch only if it works. An outdated "ok" would make them wait for long timeouts.
+        Observer(("switch",), partial(_observe_switch, sources), is_cached=False),
     ]
 
 

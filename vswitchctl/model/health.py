@@ -107,7 +107,7 @@ def worst_health(views: Iterable[HealthView]) -> HealthView | None:
 
 def is_switch_stopped(views: Iterable[HealthView]) -> bool:
     """Check whether ovs-vswitchd is stopped. If it hangs, each request to it would wait for a timeout."""
-    return any(view.kind == "switch" and view.health is Health.DOWN for view in views)
+    return any(view.kind == "switch" and view.health in (Health.DOWN, Health.UNKNOWN) for view in views)
 
 
 def host_cause(host: str) -> str:
