@@ -15,6 +15,7 @@ from vswitchctl.inventory.views import Statuses
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.policy import Rule
+from vswitchctl.model.state import ObservedOvs
 from vswitchctl.model.views import AclRuleView, BridgeView, HostView, PortView, Status
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.tables import RULE_TABLES
@@ -37,6 +38,10 @@ def rule_words(rule: Rule) -> str:
     if not rule.stateful:
         words.append("stateless")
     return " ".join(words)
+
+
+PASS_TIMEOUT = 0.2
+"""The state of a host waits this many seconds for the running pass, which may itself wait for the switch."""
 
 
 def acl_views(stored: Stored, counts: Counts) -> Iterator[AclRuleView]:
@@ -79,8 +84,7 @@ class ObservedService(DeclaredService):
         reason = last.stale or (f"{len(failed)} of the topologies are not in sync" if failed else "")
         datapath, version = "", ""
         try:
-            with self._loop.lock:
-                ovs = self._loop.ovs.read()
+            ovs = self._read_switch(last.ovs)
             datapath = "system" if self._loop.state.system_datapath(ovs) else "netdev"
             version = self._loop.ovs.version
         except RetryableError as error:
@@ -106,6 +110,18 @@ class ObservedService(DeclaredService):
                 libvirt="" if self._loop.domains is None else self._loop.domains.transport,
             ),
         )
+
+    def _read_switch(self, last_state: ObservedOvs | None) -> ObservedOvs:
+        """Read the switch's database, or return its last state if a pass is waiting for the switch."""
+        lock = self._loop.lock
+        if last_state is None:
+            lock.acquire()
+        elif not lock.acquire(timeout=PASS_TIMEOUT):
+            return last_state
+        try:
+            return self._loop.ovs.read()
+        finally:
+            lock.release()
 
     def forget_host(self, name: str) -> None:
         """Forget a host that is gone. Raises NotFound, Conflict where it answers or a topology is there."""
