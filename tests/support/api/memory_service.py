@@ -302,11 +302,17 @@ class MemoryService(DeclaredService):
     def plan(self, document: TopologyDocument, *, flows: bool = False, impact: bool = False) -> PlanView:
         with self._changed:
             stored = self.all.get(document.topology.name)
+        declared = declared_plan(_intent(stored.document) if stored else None, _intent(document))
+        plan = self._plan_devices(document, flows)
+        return plan.model_copy(update={"impact": self.impact_view if impact else None, "declared": declared})
+
+    def _plan_devices(self, document: TopologyDocument, flows: bool = False) -> PlanView:
+        """Plan without the declared changes. A write of the real daemon does not compute them either."""
+        with self._changed:
+            stored = self.all.get(document.topology.name)
         old = _entities(stored.document.topology) if stored else {}
         generation = stored.generation if stored else 0
-        plan = _plan(document, old, _entities(document.topology), generation, flows)
-        declared = declared_plan(_intent(stored.document) if stored else None, _intent(document))
-        return plan.model_copy(update={"impact": self.impact_view if impact else None, "declared": declared})
+        return _plan(document, old, _entities(document.topology), generation, flows)
 
     def plan_destroy(self, name: str) -> PlanView:
         stored = self._find(name)
@@ -342,7 +348,7 @@ class MemoryService(DeclaredService):
         kind: GenerationKind,
     ) -> OperationView:
         name = document.topology.name
-        plan = self.plan(document)
+        plan = self._plan_devices(document)
         with self._changed:
             self._expect(name, expected)
             stored = Stored(document, len(self.past_documents.get(name, ())) + 1)
