@@ -28,9 +28,7 @@ from vswitchctl.model.intent import Intent
 from vswitchctl.model.status import StatusView
 from vswitchctl.model.views import PartView, View
 from vswitchctl.time_scale import scaled
-
-HEALTH_TIMEOUT: Final = scaled(5.0)
-"""A host that does not report its health within this many seconds counts as down."""
+from vswitchctl.tracing.site_faults import HEALTH_TIMEOUT
 
 DOCTOR_TIMEOUT: Final = scaled(30.0)
 

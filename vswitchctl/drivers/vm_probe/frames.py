@@ -86,7 +86,7 @@ def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
 def sender_of(frame: bytes) -> tuple[str, str] | None:
     """Return the MAC address and the IP address that a VM claims in an ARP or ICMPv6 frame.
 
-    The frame is untrusted and has no VLAN tag. The offsets are those of RFC 826 and RFC 4861 section 4.4.
+    The frame is untrusted and has no VLAN tag. RFC 826 and RFC 4861 section 4.4 define the offsets.
     """
     mac, ethertype = frame[6:12].hex(":"), int.from_bytes(frame[12:14], "big")
     if ethertype == ETH_TYPE_ARP and len(frame) >= 42:
