@@ -51,7 +51,7 @@ STATUSES: Final = {
     413: "the body is too large",
     422: "a document with errors, or a request of another shape",
     500: "a defect of vswitchctl",
-    502: "the host refused it, where `wait` was given",
+    502: "The operation failed on a host. Only a request with `wait` gets this status.",
     503: "a switch or database does not answer now",
 }
 """Each is a problem document."""

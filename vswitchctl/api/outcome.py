@@ -22,16 +22,21 @@ BEGUN: Final = "vswitchctl.begun"
 
 Wait = Annotated[
     float | None,
-    Query(ge=0, le=MAX_WRITE_WAIT, description="seconds to wait for the end; 202 where it is not reached"),
+    Query(
+        ge=0,
+        le=MAX_WRITE_WAIT,
+        description="The number of seconds to wait for the operation to finish. If the operation is still "
+        "running after this time, the reply has the status 202 and the operation continues.",
+    ),
 ]
-LOCATION: Final = {"Location": {"description": "the operation's address", "schema": {"type": "string"}}}
+LOCATION: Final = {"Location": {"description": "The URL of the operation.", "schema": {"type": "string"}}}
 
 ACCEPTED: Final[dict[str, Any]] = {
     "response_model": OperationView,
     "status_code": HTTPStatus.ACCEPTED,
     "responses": {
-        200: {"model": OperationView, "description": "done, where `wait` was given"},
-        202: {"description": "begun", "headers": LOCATION},
+        200: {"model": OperationView, "description": "The operation finished within `wait` seconds."},
+        202: {"description": "The operation has started.", "headers": LOCATION},
     },
 }
 """OpenAPI arguments of a route that answers with `Write.answer`."""

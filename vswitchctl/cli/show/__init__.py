@@ -16,7 +16,7 @@ from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.cli.show_health import HealthIndex
+    from vswitchctl.cli.show.health import HealthIndex
     from vswitchctl.model.health import HealthView
     from vswitchctl.model.topology import Qos
     from vswitchctl.model.views import TopologyView, View
@@ -148,7 +148,7 @@ def _show_health(client: Client, json: bool) -> None:
 
 
 def _health_index(client: Client) -> HealthIndex:
-    from vswitchctl.cli.show_health import HealthIndex
+    from vswitchctl.cli.show.health import HealthIndex
 
     return HealthIndex(client.health_if_known())
 

@@ -1,0 +1,43 @@
+"""The nouns of `show` and their spellings. Other commands import this module, so it imports nothing slow."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
+    "topologies": ("topology",),
+    "hosts": ("host",),
+    "tenants": ("tenant",),
+    "networks": ("network", "nets", "net", "subnets", "subnet", "vlans", "vlan"),
+    "routers": ("router",),
+    "vms": ("vm", "domains", "domain"),
+    "nodes": ("node",),
+    "interfaces": ("interface", "endpoints", "endpoint", "nics", "nic"),
+    "acls": ("acl", "rules", "rule"),
+    "groups": ("group",),
+    "portgroups": ("portgroup", "port-groups", "port-group"),
+    "qos": (),
+    "nat": ("nats",),
+    "routes": ("route",),
+    "addresses": ("address", "ips", "ip"),
+    "leases": ("lease", "dhcp"),
+    "bridges": ("bridge",),
+    "ports": ("port",),
+    "links": ("link",),
+    "health": (),
+    "macs": ("mac",),
+    "connections": ("connection", "conns", "conn"),
+    "meters": ("meter",),
+    "flows": ("flow",),
+    "migrations": ("migration",),
+    "events": ("event",),
+    "tokens": ("token",),
+    "labs": ("lab",),
+}
+"""The plural name of each noun, with its other accepted spellings."""
+
+NOUNS: Final[Mapping[str, str]] = {
+    spelling: plural for plural, others in SPELLINGS.items() for spelling in (plural, *others)
+}
+"""Every accepted spelling, with the plural name of its noun."""
