@@ -1,0 +1,112 @@
+"""Turn an argument into the name of a topology. The argument is that name, or the topology's file."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from vswitchctl.errors import InvalidTopology, NotFound, UserError
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.common.client import Client
+
+FILE_SUFFIXES: Final = (".yaml", ".yml", ".json", ".graphml", ".py")
+
+NAME_LINE: Final = re.compile(r"""^name:[ \t]+(["']?)([\w.-]+)\1[ \t]*(?:[ \t]#.*)?\r?$""", re.MULTILINE)
+"""The top-level key `name` in a YAML file that the parser refuses."""
+
+
+def may_be_file(text: str) -> bool:
+    """Return whether the argument looks like a path, or names a file that exists."""
+    if "/" in text or text == "-" or text.lower().endswith(FILE_SUFFIXES):
+        return True
+    return os.path.isfile(text)  # noqa: PTH113 - Path.is_file raises if the directory is not readable.
+
+
+def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
+    """Return the name of the topology that `text` stands for.
+
+    The name of an applied topology overrides a file of that name. Text that cannot be a file is returned
+    without a request. Set `destroyed` to accept a destroyed topology that still has a history. The function
+    raises NotFound if the file is missing, or if its topology is not applied.
+    """
+    if not may_be_file(text):
+        return text
+    applied = applied_names(client)
+
+    def exists(name: str) -> bool:
+        return name in applied or (destroyed and has_history(client, name))
+
+    if exists(text):
+        return text
+    if text != "-" and not Path(text).exists():
+        raise NotFound(
+            f"there is no file '{text}', and no topology has that name",
+            "check the path, or list the topologies: vswitchctl show topologies",
+        )
+    name = name_in_file(Path(text))
+    if not exists(name):
+        raise NotFound(
+            f"{text} describes the topology '{name}', which is not applied",
+            "list the applied topologies: vswitchctl show topologies",
+        )
+    return name
+
+
+def applied_names(client: Client) -> list[str]:
+    """Return the names of the applied topologies. The request does not wait for other hosts."""
+    from vswitchctl.model.views import TopologyView
+
+    return [view.name for view in client.list("/topologies", TopologyView, host=".")]
+
+
+def has_history(client: Client, name: str) -> bool:
+    """Return whether the daemon has generations of the topology, which may have been destroyed."""
+    if "/" in name:
+        return False
+    try:
+        return bool(client.history(name))
+    except NotFound:
+        return False
+
+
+def name_in_file(file: Path) -> str:
+    """Return the name of the topology in a file. A YAML or JSON file may have errors in its other keys."""
+    from vswitchctl.cli.common.document import load_file
+    from vswitchctl.topology.load import FORMATS, load_text, place_of_file, read_text
+    from vswitchctl.topology.source import Source
+
+    source = Source(place_of_file(file))
+    if file.suffix.lower() == ".py" or file.is_dir():
+        return load_file(file).require().name
+    content = read_text(file, source, FORMATS)
+    if content is None:
+        return load_file(file).require().name  # This call reports why the file cannot be read.
+    text, file_format = content
+    name = None if file_format == "graphml" else _declared_name(text, file_format == "json")
+    if name is not None:
+        return name
+    try:
+        return load_text(text, file_format, source.place.file).require().name
+    except InvalidTopology as error:
+        raise UserError(
+            f"cannot read the name of a topology from {error.findings[0].place}: {error.findings[0].message}",
+            "correct the file, or give the topology's name instead",
+        ) from error
+
+
+def _declared_name(text: str, is_json: bool) -> str | None:
+    """Return the value of the top-level key `name`, or None if the text does not have exactly one."""
+    from vswitchctl.topology.formats.json_source import read_json
+    from vswitchctl.topology.formats.yaml_source import read_yaml
+
+    name_lines = NAME_LINE.findall(text)
+    if len(name_lines) > 1:
+        return None
+    data = (read_json if is_json else read_yaml)(text, "topology").data
+    if data is None:
+        return name_lines[0][1] if name_lines else None
+    name = data.get("name") if isinstance(data, dict) else None
+    return name if isinstance(name, str) and name else None
