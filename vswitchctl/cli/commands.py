@@ -19,6 +19,7 @@ FILES: Final = {
     "restart": "daemon",
     "down": "daemon",
     "status": "status",
+    "init": "init",
     "validate": "validate",
     "plan": "plan",
     "apply": "apply",
