@@ -183,3 +183,19 @@ def test_status_exits_with_1_only_if_there_is_a_problem(broken, api):
     api.service.health_views = ()
     result = broken.run("status")
     assert (result.code, result.out.splitlines()[-1]) == (0, "All is well.")
+
+
+def test_apply_hides_the_same_consequences_as_status(api, cli):
+    """The uplink explains the dead next hop on only one of the two hosts, so the next hop is named too."""
+    api.service.health_views = (
+        fault("uplink"),
+        fault("vlan", "uplink"),
+        fault("next hop", "uplink", host="hv1"),
+        fault("next hop", "other uplink", host="hv2"),
+        fault("a", "b"),
+        fault("b", "a"),
+    )
+    lines = cli.run("apply", "--yes", cli.write_topology()).err.splitlines()
+    reasons = {problem.reason for problem in group_faults(api.service.health_views)}
+    assert len(reasons) == 3
+    assert {line.strip() for line in lines if line.startswith("  ")} == reasons

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.errors import NotFound, VswitchctlError
+from vswitchctl.health.root_causes import without_consequences
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -22,8 +23,7 @@ def print_faults(client: Client, topology: str) -> None:
     except VswitchctlError as error:
         print_lines([f"warning: the health of '{topology}' is unknown: {error.message}"], err=True)
         return
-    causes_of_outages = {fault.cause for fault in faults if fault.health == "down"}
-    root_faults = [fault for fault in faults if causes_of_outages.isdisjoint(fault.explained_by)] or faults
+    root_faults = without_consequences(faults)
     reasons = list({fault.cause: fault.reason for fault in reversed(root_faults)}.values())[::-1]
     if not reasons:
         return

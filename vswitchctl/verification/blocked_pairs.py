@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from vswitchctl.health.problems import root_causes
-from vswitchctl.model.health import Health, HealthView
+from vswitchctl.health.root_causes import root_causes, without_consequences
+from vswitchctl.model.health import HealthView
 from vswitchctl.model.trace import FaultView
 from vswitchctl.model.verify import BlockedView
 from vswitchctl.tracing.losses import fault_view
@@ -38,9 +38,8 @@ class BlockedPairs:
 
     def other_faults(self, faults: Sequence[HealthView]) -> tuple[FaultView, ...]:
         """Return the faults that lose packets but block none of the pairs, one for each cause."""
-        outages = {fault.cause for fault in faults if fault.health is Health.DOWN}
         others: dict[str, HealthView] = {}
-        for fault in faults:
-            if fault.blocks and fault.cause not in self._faults and outages.isdisjoint(fault.explained_by):
+        for fault in without_consequences(faults):
+            if fault.blocks and fault.cause not in self._faults:
                 others.setdefault(fault.cause, fault)
         return tuple(map(fault_view, others.values()))

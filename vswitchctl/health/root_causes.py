@@ -1,0 +1,71 @@
+"""Decide which faults are consequences of other faults. Pure.
+
+`apply` uses this module without loading pydantic, so the functions read only the JSON fields of the views.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from vswitchctl.model.health import HealthView
+
+
+def by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
+    """Group faults by their cause."""
+    faults_by_cause: dict[str, list[HealthView]] = {}
+    for fault in faults:
+        faults_by_cause.setdefault(fault.cause, []).append(fault)
+    return faults_by_cause
+
+
+def without_consequences(faults: Sequence[HealthView]) -> list[HealthView]:
+    """Return the faults whose cause is not explained by another cause, in their original order."""
+    roots = root_causes(by_cause(faults))
+    return [fault for fault in faults if roots[fault.cause] == fault.cause]
+
+
+def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
+    """Map each cause to the cause at the end of its chain of explanations, which may be the cause itself."""
+    explanations = _explanations(faults_by_cause)
+    roots = {}
+    for cause in faults_by_cause:
+        root = cause
+        while root in explanations:
+            root = explanations[root]
+        roots[cause] = root
+    return roots
+
+
+def _explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
+    """Map each cause to the cause that explains it. The result has no cycles.
+
+    A cause is explained only if each of its faults is explained. Otherwise an unrelated fault could hide it.
+    """
+    explanations: dict[str, str] = {}
+    for cause, faults in sorted(faults_by_cause.items()):
+        candidates = [
+            [
+                other
+                for other in fault.explained_by
+                if other in faults_by_cause
+                and _is_down(faults_by_cause[other])
+                and not _leads_to(other, cause, explanations)
+            ]
+            for fault in faults
+        ]
+        if all(candidates):
+            explanations[cause] = candidates[0][0]
+    return explanations
+
+
+def _is_down(faults: Iterable[HealthView]) -> bool:
+    """Check that a part has stopped working. A part that is merely degraded explains no other fault."""
+    return any(fault.health == "down" for fault in faults)
+
+
+def _leads_to(start: str, goal: str, explanations: Mapping[str, str]) -> bool:
+    while start != goal and start in explanations:
+        start = explanations[start]
+    return start == goal
