@@ -169,7 +169,11 @@ class ImpactView(View):
 
 
 class PlanView(View):
-    """What an apply would do now. `declared` is the change of the document, and `changes` of the devices."""
+    """The changes that an apply would make if it ran now.
+
+    `declared` describes the changes in the terms of the topology file, such as a new ACL rule. `changes` and
+    `flows` list the devices and flows that the hosts would add, change or remove.
+    """
 
     topology: str
     generation: int = Field(description="the stored generation this plan was made against; 0 where none is")
