@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -14,8 +15,11 @@ from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.cli.common.plain_client import Answer
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.model.plan_views import DeclaredPlan
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.views import ChangeView, FlowCount, PlanView
 from vswitchctl.planning.declared.view import declared_plan
+from vswitchctl.topology.validate import validate_submitted
 
 PORT = ChangeView(action="add", kind="port", name="br0:x1", entity="links/x", reason="declared, not there")
 DRIFT = PlanView(topology="shop", generation=1, changes=(PORT,), flows=(FlowCount(bridge="br0", add=2),))
@@ -73,3 +77,29 @@ def test_a_person_is_asked_about_a_change_that_needs_no_device_or_flow(cli: Comm
 def test_a_change_of_dhcp_options_is_not_an_empty_plan() -> None:
     declared = declared_plan(stored(SHOP), edited(("dhcp: true", "dhcp: {ntp: 10.1.0.5}")))
     assert not PlanView(topology="shop", generation=1, changes=(), declared=declared).empty
+
+
+def test_a_warning_of_the_validation_is_shown_once(capsys: pytest.CaptureFixture[str]) -> None:
+    unlinked = Topology.model_validate(
+        {
+            "name": "shop",
+            "tenants": {"red": {}},
+            "networks": {"web": {"tenant": "red"}},
+            "nodes": {
+                "a": {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "web"}}}
+            },
+        }
+    )
+    (finding,) = validate_submitted(unlinked)
+    of_hosts = (f"hv1: {finding}", f"hv2: {finding}", "hv2: a device is missing")
+    view = PlanView(topology="shop", generation=0, changes=(), warnings=of_hosts)
+
+    def warnings(view: PlanView, document: object = None) -> list[str]:
+        show_plan(view, document=document)
+        return [line for line in capsys.readouterr().out.splitlines() if line.startswith("warning")]
+
+    other = "warning: hv2: a device is missing"
+    assert warnings(view) == [f"warning: {finding.path}: {finding.message}; {finding.remedy}", other]
+    with_line = str(replace(finding, file="shop.yaml", line=7))
+    assert warnings(view.model_copy(update={"findings": (with_line,)})) == [other]
+    assert warnings(view, TopologyDocument(topology=unlinked)) == [other]

@@ -56,7 +56,7 @@ def apply(
     """Make the host match a topology file. Shows the plan and asks first."""
     with context.apply_client(ctx) as client:
         document, plan = plan_file(client, file)
-        confirm(plan, f"Apply '{plan.topology}'?", yes, json, verbose)
+        confirm(plan, f"Apply '{plan.topology}'?", yes, json, verbose, document)
         operation = client.apply(
             document, name=plan.topology, expected_generation=plan.generation, confirm=within
         )
@@ -90,12 +90,14 @@ def destroy(
         finish(client, operation, timeout if wait else None, json, plan)
 
 
-def confirm(plan: PlanView, question: str, yes: bool, json: bool, verbose: bool = False) -> None:
+def confirm(
+    plan: PlanView, question: str, yes: bool, json: bool, verbose: bool = False, document: object = None
+) -> None:
     """Show the plan, and ask unless --yes is given. With --json standard output stays free.
 
     The operation is bound to the planned generation, so that it reverts no change made meanwhile.
     """
-    show_plan(plan, err=json, verbose=verbose)
+    show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
     changes_hosts = bool(plan.changes or plan.flows)
     if yes or not (changes_hosts or (declared is not None and declared.changes)):

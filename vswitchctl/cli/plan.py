@@ -22,6 +22,7 @@ from vswitchctl.cli.plan_text import (
     counted,
     traffic_lines,
 )
+from vswitchctl.cli.plan_warnings import new_warnings
 from vswitchctl.control_characters import escape_line
 
 if TYPE_CHECKING:
@@ -58,11 +59,11 @@ def plan(
 ) -> None:
     """Show what an apply would change. Exit code 0: nothing, 2: something, 1: an error."""
     with context.client(ctx) as client:
-        _, view = plan_file(client, file, flows=flows, impact=impact)
+        document, view = plan_file(client, file, flows=flows, impact=impact)
     if json:
         print_json(view)
     else:
-        show_plan(view, verbose=verbose or flows)
+        show_plan(view, verbose=verbose or flows, document=document)
     raise typer.Exit(0 if view.empty else CHANGES)
 
 
@@ -71,22 +72,25 @@ def declared_part(view: PlanView) -> DeclaredPlan | None:
     return getattr(view, "declared", None)
 
 
-def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False) -> None:
-    """Print a plan on standard output or error. Rich is loaded only for a terminal or a table."""
+def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
+    """Print a plan on standard output or error. Rich is loaded only for a terminal or a table.
+
+    `document` is what `plan_file` returned, if the plan is that of a file.
+    """
     has_table = view.changes and (verbose or declared_part(view) is None)
     if has_table or not is_plain(sys.stderr if err else sys.stdout):
-        print_plan(console(err=err), view, verbose=verbose)
+        print_plan(console(err=err), view, verbose=verbose, document=document)
     else:
-        lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose))
+        lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose, document))
         print_lines(("".join(text for text, _ in line) for line in lines), err=err)
 
 
-def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False) -> None:
+def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False, document: object = None) -> None:
     """Print the declared changes, the devices if `verbose` is set, the consequences, and the counts."""
     _print_styled(terminal, _declared_lines(view, verbose))
     if verbose or declared_part(view) is None:
         _print_devices(terminal, view.changes)
-    _print_styled(terminal, _closing_lines(view, verbose))
+    _print_styled(terminal, _closing_lines(view, verbose, document))
 
 
 def _print_styled(terminal: Console, lines: Iterable[Line]) -> None:
@@ -121,14 +125,14 @@ def _declared_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
         yield from change_lines(declared.changes, verbose=verbose)
 
 
-def _closing_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
+def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[Line]:
     """Yield the lines that follow the lists of changes."""
     declared = declared_part(view)
     impact = getattr(view, "impact", None)
     impact_details = [[(text, "")] for text in impact_lines(impact)] if impact is not None else []
     if declared is None:
         yield from _flow_and_address_lines(view)
-        yield from _warning_lines(view)
+        yield from _warning_lines(view, document)
         yield [(f"Plan: {_device_counts(view)}", "")]
         yield from impact_details
         return
@@ -143,7 +147,7 @@ def _closing_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    yield from _warning_lines(view)
+    yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
 
 
@@ -156,8 +160,8 @@ def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = (
             yield [("address ", "bold"), (f"of {end}: {', '.join(addresses)}", "")]
 
 
-def _warning_lines(view: PlanView) -> Iterator[Line]:
-    for warning in view.warnings:
+def _warning_lines(view: PlanView, document: object) -> Iterator[Line]:
+    for warning in new_warnings(view, document):
         yield [("warning: ", "yellow"), (warning, "")]
     for name in view.foreign:
         yield [("not ours, left alone: ", "dim"), (name, "")]
