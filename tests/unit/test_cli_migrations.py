@@ -44,6 +44,18 @@ def test_the_latest_is_first(cli: CommandLine) -> None:
     assert max(map(len, plain(cli.on_terminal("migrations").out).splitlines())) <= 80
 
 
+def test_a_joined_vm_is_shown_and_found_by_its_name(
+    api: Served, cli: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    uuid = "9c0f1d58-6a3e-4a0f-8f5b-2f6f5b1f7a11"
+    monkeypatch.setattr(api.service, "migration_views", (CAME, STAYED.model_copy(update={"domain": uuid})))
+    for name in ("web", uuid):
+        (row,) = cli.run("migrations", "--domain", name).out.splitlines()[1:]
+        assert row.split()[3] == "web"
+    assert cli.run("migrations", STAYED.id).out.startswith("web from hv2 to hv1")
+    assert json.loads(cli.run("migrations", "--json").out)[0]["domain"] == uuid
+
+
 def test_one_is_shown_step_by_step(cli: CommandLine) -> None:
     assert cli.run("migrations", "5b7d4c21").out == (
         "db from hv1 to hv2, 2026-01-31 12:00:00: finished\n\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 COLUMNS = ("ID", "BEGAN", "GUEST", "FROM", "TO", "OUTCOME", "TOOK", "CONNECTIONS")
 STEP_COLUMNS = ("PHASE", "STEP", "AFTER", "")
 
+UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
+
 BAR = 30
 """Characters, for the time until the guest ran."""
 
@@ -31,7 +34,9 @@ def migrations(
         ),
     ] = None,
     topology: complete.TopologyOption = None,
-    domain: Annotated[str | None, typer.Option(help="Of this guest.")] = None,
+    domain: Annotated[
+        str | None, typer.Option(help="List only the migrations of this VM. Give its name or UUID.")
+    ] = None,
     json: JsonOption = False,
 ) -> None:
     """Show migrations of guests, however they were started, the latest first; or one, step by step."""
@@ -39,7 +44,8 @@ def migrations(
 
     with context.client(ctx) as client:
         if migration is None:
-            views = client.list("/migrations", MigrationView, topology=topology, domain=domain)[::-1]
+            history = client.list("/migrations", MigrationView, topology=topology)
+            views = tuple(one for one in reversed(history) if domain in (None, one.domain, _vm_name(one)))
         else:
             view = client.one("GET", f"/migrations/{context.part(migration)}", MigrationView)
     if json:
@@ -50,16 +56,21 @@ def migrations(
         _print_steps(view)
 
 
+def _vm_name(view: MigrationView) -> str:
+    """Return the name of the VM's node if the record has only a UUID, as for a VM that joined by name."""
+    return view.entity.removeprefix("nodes/") if UUID.fullmatch(view.domain) else view.domain
+
+
 def _row(view: MigrationView) -> Sequence[str]:
     left, took = sum(view.left.values()), "" if view.open else _duration(view.took_ms)
     return (
-        view.id, _when(view), view.domain, view.from_host, view.to_host, _words(view.outcome),
+        view.id, _when(view), _vm_name(view), view.from_host, view.to_host, _words(view.outcome),
         took, f"{view.connections}, {left} left" if left else str(view.connections),
     )  # fmt: skip
 
 
 def _print_steps(view: MigrationView) -> None:
-    way = f"{view.domain} from {view.from_host} to {view.to_host}, {_when(view)}"
+    way = f"{_vm_name(view)} from {view.from_host} to {view.to_host}, {_when(view)}"
     print_text(f"{way}: {_words(view.outcome)}{view.reason and f', for {view.reason}'}")
     print_text("")
     print_table(STEP_COLUMNS, _steps(view))
