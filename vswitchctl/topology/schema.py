@@ -16,6 +16,7 @@ from vswitchctl.model.limits import DSCP
 from vswitchctl.model.policy import PROTOCOLS
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.shape import EXTENSION
+from vswitchctl.topology.short_forms.schema import add_short_forms
 
 DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
 
@@ -230,17 +231,16 @@ def json_schema() -> dict[str, Any]:
     _replace(definitions["Expect"]["properties"], "reachable", _list_of(groups["items"]))
     rules = schema["properties"]["acls"]["additionalProperties"]
     schema["properties"]["acls"]["additionalProperties"] = _list_of(rules["items"])
-    for key, section in schema["properties"].items():
+    for section in schema["properties"].values():
         if section.get("type") in ("object", "array"):
             section["type"] = [section["type"], "null"]  # nothing after the colon: an empty section
-        if key == "tenants":
-            section["additionalProperties"] = {"anyOf": [section["additionalProperties"], {"type": "null"}]}
     links = schema["properties"]["links"]
     _replace(
         schema["properties"],
         "links",
         {"anyOf": [links["items"], {"type": "array", "items": links["items"]}, {"type": "null"}]},
     )
+    add_short_forms(schema, _NAME)
     schema["patternProperties"] = {f"^{EXTENSION}": {}}
     for described in (schema, *definitions.values()):
         described["description"] = re.sub(r"\s+", " ", described["description"])

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any, Final, cast
 
 from pydantic import ValidationError
@@ -18,7 +19,7 @@ from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
 from vswitchctl.topology.nearest import nearest
 from vswitchctl.topology.shape_words import NODES, in_words, keys_at, kind_of
-from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, path_text, place_of
+from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, path_text, place_of, shown
 
 BOOLEANS: Final = {
     model: frozenset(name for name, field in model.model_fields.items() if field.annotation is bool)
@@ -212,11 +213,22 @@ def _finding(details: ErrorDetails, data: MarkedDict, place: Place) -> list[Find
     if isinstance(details["input"], bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
         return []
     message, remedy, inner = in_words(details)
+    if details["type"] == "missing" and details["loc"][-1] == "tenant":
+        remedy = _tenant_remedy(data.get("tenants"))
     at = place_of(data, (*path, *inner), place)
     found = [Finding("error", at.file, at.line, path_text((*path, *inner)), message, remedy)]
     if details["type"] == "union_tag_not_found" and inner:
         found += _rest_of_node(details, inner[0], data, place)
     return found
+
+
+def _tenant_remedy(tenants: Any) -> str:
+    """Return the remedy for a missing `tenant`, which is required unless the file has exactly one tenant."""
+    if not isinstance(tenants, MarkedDict) or not tenants:
+        return "add it, or list the file's only tenant at the top, as in 'tenants: [shop]'"
+    names = [shown(name, quoted=False) for name in islice(tenants, 3)]
+    listed = ", ".join(names) + (", ..." if len(tenants) > len(names) else "")
+    return f"the file has several tenants ({listed}), so name one, as in 'tenant: {names[0]}'"
 
 
 def _rest_of_node(

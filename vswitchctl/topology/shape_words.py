@@ -137,7 +137,14 @@ def keys_at(loc: tuple[str | int, ...]) -> tuple[str, ...] | None:
             model = Log
         case ("expect",):
             model = Expect
-    return None if model is None else tuple(model.model_fields)
+    return None if model is None else (*model.model_fields, *short_keys(model))
+
+
+def short_keys(model: type[BaseModel]) -> tuple[str, ...]:
+    """Return the keys that a file may have in addition to the model's fields. See `short_forms`."""
+    if model in (Lan, Overlay):
+        return "hosts", "bridge_prefix", "bridge"
+    return ("bridge",) if model is Interface or model in NODES.values() else ()
 
 
 def _of_network(inside: tuple[str | int, ...]) -> type[BaseModel] | None:

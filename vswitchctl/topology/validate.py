@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from hashlib import sha256
 from itertools import chain
 from typing import Final
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.topology import Link, Router, Topology, Uplink, link_name, split_end
+from vswitchctl.model.topology import Router, Topology, link_name, split_end
 from vswitchctl.topology.checks import (
     acls,
     addresses,
@@ -36,9 +36,11 @@ from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
 from vswitchctl.topology.free_addresses import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
-from vswitchctl.topology.shape import Shape, check_shape
+from vswitchctl.topology.placing import Placing
+from vswitchctl.topology.shape import check_shape
 from vswitchctl.topology.sharing import LAYOUT, shares_layout
-from vswitchctl.topology.source import MarkedDict, Path, Place, Source, path_text, place_of
+from vswitchctl.topology.short_forms import expand
+from vswitchctl.topology.source import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 
 
@@ -48,59 +50,28 @@ def assemble(source: Source) -> Document:
         if not source.findings:
             source.error(0, (), "the document is empty", "a topology has at least a name: 'name: my-network'")
         return Document(None, {}, in_order(source.findings))
-    shape = check_shape(source.data, source.place)
-    told = {(finding.line, finding.path) for finding in source.findings}
-    findings = source.findings + [f for f in shape.findings if (f.line, f.path) not in told]
-    if shape.topology is None or not isinstance(source.data, MarkedDict):
+    if not isinstance(source.data, MarkedDict):
+        return Document(
+            None, {}, in_order(_with_new(source, check_shape(source.data, source.place).findings))
+        )
+    expansion = expand(source.data)
+    if expansion.too_large:
+        return Document(None, {}, in_order(_with_new(source, expansion.findings)))
+    shape = check_shape(expansion.data, source.place)
+    findings = _with_new(source, expansion.findings + shape.findings)
+    if shape.topology is None:
         return Document(None, {}, in_order(findings))
-    placing = _Placing(source, shape)
-    findings += [placing.finding(issue) for issue in issues(shape.topology, shape.broken)]
+    placing = Placing(expansion, shape, source.place)
+    findings += [placing.finding(issue) for issue in issues(shape.topology, shape.broken | expansion.broken)]
     failed = any(finding.severity == "error" for finding in findings)
     topology = None if failed else shape.topology
     return Document(topology, entity_sources(shape.topology, placing.place), in_order(findings))
 
 
-class _Placing:
-    """Maps paths of the checked topology to lines. Without malformed links, numbers differ."""
-
-    def __init__(self, source: Source, shape: Shape) -> None:
-        self.source = source
-        self.links = shape.links
-        self.made = _made_uplinks(shape.topology, source.data.get("nodes") or {}) if shape.topology else {}
-        self.topology = shape.topology
-
-    def place(self, path: Path) -> Place:
-        return place_of(self.source.data, self._in_document(path), self.source.place)
-
-    def finding(self, issue: Issue) -> Finding:
-        at = self.place(issue.path)
-        path = path_text(self._in_document(issue.path))
-        return Finding(issue.severity, at.file, at.line, path, issue.message, issue.remedy)
-
-    def _in_document(self, path: Path) -> Path:
-        if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):
-            if path[1] >= len(self.links) and self.topology is not None:
-                return _vlan_interface(self.topology.links[path[1]])
-            return (path[0], self.links[path[1]], *path[2:])
-        if len(path) > 1 and path[0] == "nodes" and path[1] in self.made:
-            return ("links", self.links[self.made[str(path[1])]])
-        return path
-
-
-def _made_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, int]:
-    """Uplinks that stand for a link between a bridge and a LAN -> the number of that link."""
-    return {
-        end: number
-        for number, link in enumerate(topology.links)
-        for end in link.ends
-        if isinstance(topology.nodes.get(end), Uplink) and end not in written
-    }
-
-
-def _vlan_interface(link: Link) -> Path:
-    """Where the document has an implied link: at its interface."""
-    node, interface = split_end(link.ends[0])
-    return ("nodes", node, "interfaces", interface)
+def _with_new(source: Source, findings: Iterable[Finding]) -> list[Finding]:
+    """Return the reader's findings, followed by the given findings about other places."""
+    reported = {(finding.line, finding.path) for finding in source.findings}
+    return source.findings + [finding for finding in findings if (finding.line, finding.path) not in reported]
 
 
 def _router_rules(name: str, router: Router) -> Iterator[tuple[str, Path]]:

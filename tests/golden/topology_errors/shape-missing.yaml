@@ -1,4 +1,4 @@
-description: no name, no tenant, no ends
+description: no name, no network, no ends
 networks: {web: {}}
 nodes:
   web1: {kind: namespace, interfaces: {eth0: {}}}

@@ -1,5 +1,5 @@
 name: shape-routers
-tenants: {red: {}}
+tenants: {red: {}, blue: {}}
 networks:
   web: {tenant: red, subnets: [10.1.0.0/24], gateway: 10.1.0.1/24}
   db: {tenant: red, gateways: 10.2.0.1}

@@ -1,5 +1,5 @@
 name: 12
-tenants: [red, blue]
+tenants: 7
 networks:
   web: {tenant: red, subnets: 10.1.0.0/24, mtu: big, vlan: 5000}
   db: {tenant: 7, mtu: 12.5}

@@ -10,7 +10,7 @@ from typing import Final
 from vswitchctl.model.topology import Link
 from vswitchctl.topology.formats.naming import as_name
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_words import NODES
+from vswitchctl.topology.shape_words import NODES, short_keys
 from vswitchctl.topology.source import Place, Source, shown
 
 DRAWING: Final = frozenset(
@@ -68,7 +68,12 @@ SHORT: Final = ("network", "ip", "mac", "mtu")
 _KEYS: Final = {
     "": frozenset(SECTIONS),
     "nodes": frozenset(
-        ("name", "interface", *SHORT, *(key for node in NODES.values() for key in node.model_fields))
+        (
+            "name",
+            "interface",
+            *SHORT,
+            *(key for node in NODES.values() for key in (*node.model_fields, *short_keys(node))),
+        )
     ),
     "links": frozenset((ORDER, "interface", *Link.model_fields)),
 }

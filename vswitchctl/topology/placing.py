@@ -1,0 +1,63 @@
+"""Maps the paths of a checked topology to the paths and lines that the user wrote."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+
+from vswitchctl.model.topology import Link, Topology, Uplink, split_end
+from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.document import Finding
+from vswitchctl.topology.shape import Shape
+from vswitchctl.topology.short_forms import Expansion
+from vswitchctl.topology.source import Path, Place, path_text, place_of
+
+
+class Placing:
+    """Finds the source of each part of a topology.
+
+    The topology differs from the file in three ways: the short forms are expanded, malformed links are left
+    out, and the model adds uplinks and the links of VLAN interfaces.
+    """
+
+    def __init__(self, expansion: Expansion, shape: Shape, file: Place) -> None:
+        self._expansion = expansion
+        self._file = file
+        self._links = shape.links
+        self._topology = shape.topology
+        nodes = expansion.data.get("nodes") or {}
+        self._uplinks = _made_uplinks(shape.topology, nodes) if shape.topology else {}
+
+    def place(self, path: Path) -> Place:
+        """Return the line of a path of the topology."""
+        return place_of(self._expansion.data, self._in_long_form(path), self._file)
+
+    def finding(self, issue: Issue) -> Finding:
+        """Return the issue with the line and the path that it has in the file."""
+        at = self.place(issue.path)
+        path = path_text(self._expansion.written_path(self._in_long_form(issue.path)))
+        return Finding(issue.severity, at.file, at.line, path, issue.message, issue.remedy)
+
+    def _in_long_form(self, path: Path) -> Path:
+        if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):
+            if path[1] >= len(self._links) and self._topology is not None:
+                return _vlan_interface(self._topology.links[path[1]])
+            return (path[0], self._links[path[1]], *path[2:])
+        if len(path) > 1 and path[0] == "nodes" and path[1] in self._uplinks:
+            return ("links", self._links[self._uplinks[str(path[1])]])
+        return path
+
+
+def _made_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, int]:
+    """Map each uplink that stands for a link between a bridge and a LAN to the number of that link."""
+    return {
+        end: number
+        for number, link in enumerate(topology.links)
+        for end in link.ends
+        if isinstance(topology.nodes.get(end), Uplink) and end not in written
+    }
+
+
+def _vlan_interface(link: Link) -> Path:
+    """Return the path of the VLAN interface that an implied link belongs to."""
+    node, interface = split_end(link.ends[0])
+    return ("nodes", node, "interfaces", interface)

@@ -1,0 +1,29 @@
+"""Expands the short forms of a topology file into the long form, which is the only form that the model has.
+
+The expansion works on marked data before the shape check. It never changes its input, because YAML aliases
+share their data. Everything that it adds is marked with the line of the short form.
+"""
+
+from __future__ import annotations
+
+from vswitchctl.topology.short_forms.bridge_keys import expand_bridge_keys, take_bridge_keys
+from vswitchctl.topology.short_forms.expansion import Expansion
+from vswitchctl.topology.short_forms.host_bridges import expand_host_bridges
+from vswitchctl.topology.short_forms.name_lists import expand_name_lists
+from vswitchctl.topology.short_forms.single_tenant import imply_tenant
+from vswitchctl.topology.short_forms.size import check_size
+from vswitchctl.topology.source import MarkedDict
+
+__all__ = ["Expansion", "expand"]
+
+
+def expand(data: MarkedDict) -> Expansion:
+    """Return the long form of a document, with the errors in its short forms."""
+    expansion = Expansion(data)
+    expand_name_lists(expansion)
+    imply_tenant(expansion)
+    keys = take_bridge_keys(expansion)
+    host_bridges = expand_host_bridges(expansion, keys)
+    expand_bridge_keys(expansion, keys, host_bridges.resolve)
+    check_size(expansion)
+    return expansion

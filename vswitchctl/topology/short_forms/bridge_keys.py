@@ -1,0 +1,148 @@
+"""Expands `bridge: NAME` on a node or an interface into a link."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.model.vlan_interfaces import base_of, tag_of
+from vswitchctl.topology.shape_words import NODES, kind_of
+from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, Origin, copy_of, is_name
+from vswitchctl.topology.source import MarkedDict, Path, shown
+
+KEY: Final = "bridge"
+BRIDGE_KINDS: Final = ("bridge", "linux-bridge")
+
+
+class BridgeKey(NamedTuple):
+    """One `bridge` key. `bridge` is None if the key has an error."""
+
+    bridge: str | None
+    origin: Origin
+
+
+@dataclass(slots=True)
+class NodeKeys:
+    """The `bridge` keys of one node and of its interfaces."""
+
+    of_node: BridgeKey | None = None
+    of_interfaces: dict[str, BridgeKey] = field(default_factory=dict)
+
+
+Resolver = Callable[[BridgeKey], str | None]
+"""Returns the bridge that a key names. Returns None after it has reported why there is no such bridge."""
+
+_Links = Mapping[str, Collection[str]]
+"""Maps an end to the ends that it is linked to."""
+
+
+def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
+    """Remove the `bridge` keys from the document, and return them for each node that has any."""
+    keys_by_node = {}
+    for name, node in expansion.entries("nodes"):
+        keys, rest = NodeKeys(), node
+        if KEY in node:
+            keys.of_node, rest = _read_key(expansion, node, ("nodes", name)), node.without(KEY)
+        interfaces = node.get("interfaces")
+        for interface_name, interface in interfaces.items() if isinstance(interfaces, MarkedDict) else ():
+            if not isinstance(interface, MarkedDict) or KEY not in interface:
+                continue
+            if rest["interfaces"] is interfaces:
+                rest = copy_of(rest)
+                rest["interfaces"] = copy_of(rest["interfaces"])
+            rest["interfaces"][interface_name] = interface.without(KEY)
+            if key := _read_key(expansion, interface, ("nodes", name, "interfaces", interface_name)):
+                keys.of_interfaces[interface_name] = key
+        if rest is not node:
+            expansion.replace("nodes", name, rest)
+            keys_by_node[name] = keys
+    return keys_by_node
+
+
+def _read_key(expansion: Expansion, holder: MarkedDict, path: Path) -> BridgeKey | None:
+    value, origin = holder[KEY], Origin((*path, KEY), holder.places[KEY])
+    if value is None:
+        return None
+    if isinstance(value, str):
+        return BridgeKey(value, origin)
+    remedy = "name one bridge, as in 'bridge: br0'"
+    if isinstance(value, list):
+        remedy += "; give each interface its own 'bridge', or write the other links under 'links'"
+    expansion.report(origin, f"expected the name of a bridge, but this is {kind_of(value)}", remedy)
+    return BridgeKey(None, origin)
+
+
+def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], resolve: Resolver) -> None:
+    """Add the link that each `bridge` key stands for, unless the file already has that link."""
+    if not keys_by_node:
+        return
+    links = defaultdict[str, dict[str, None]](dict)
+    for end, other in expansion.linked_ends():
+        links[end][other] = None
+
+    def resolved(key: BridgeKey) -> BridgeKey:
+        bridge = None if key.bridge is None else resolve(key)
+        if bridge is None:
+            expansion.omit_link()
+        return key._replace(bridge=bridge)
+
+    for name, written in keys_by_node.items():
+        node = expansion.data["nodes"][name]
+        of_node = resolved(written.of_node) if written.of_node else None
+        keys = NodeKeys(
+            of_node, {interface: resolved(key) for interface, key in written.of_interfaces.items()}
+        )
+        if not is_name(name) or node.get("kind") not in tuple(NODES):
+            expansion.omit_link()  # The shape check reports the node.
+        elif node["kind"] in ENDPOINT_KINDS:
+            _link_interfaces(expansion, name, node.get("interfaces"), keys, links)
+        elif of_node and of_node.bridge and of_node.bridge not in links[name]:
+            expansion.add_link(name, of_node.bridge, of_node.origin)
+            links[of_node.bridge][name] = None
+
+
+def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: NodeKeys, links: _Links) -> None:
+    """Link each device of an endpoint. A VLAN interface uses the link of the device that carries it."""
+    names = interfaces if isinstance(interfaces, MarkedDict) else {}
+    devices = defaultdict[str, list[str]](list)
+    for name in names:
+        is_vlan = tag_of(name) and base_of(name) and not links.get(f"{node}:{name}")
+        devices[base_of(name) if is_vlan else name].append(name)
+    bridges = set[str | None]()
+    for device, members in devices.items():
+        if device in names and device not in members:
+            continue  # This device is itself a VLAN interface, and VLANs cannot be nested.
+        end = f"{node}:{device}"
+        own_keys = {name: keys.of_interfaces[name] for name in members if name in keys.of_interfaces}
+        deciding = own_keys.get(device) if device in names else next(iter(own_keys.values()), None)
+        deciding = deciding or keys.of_node
+        bridge = next(iter(links.get(end, ())), None)
+        if bridge is None and deciding is not None:
+            if deciding.bridge is None:
+                continue
+            bridge = deciding.bridge
+            expansion.add_link(end, bridge, deciding.origin)
+        bridges.add(bridge)
+        for name, key in own_keys.items():
+            if key.bridge not in (None, bridge):
+                expansion.report(key.origin, *_conflict(node, name, device, bridge))
+                expansion.omit_link()
+    key = keys.of_node
+    if key and key.bridge and key.bridge not in bridges and not keys.of_interfaces:
+        reason = "has no interfaces" if not names else "has other links for all its interfaces under 'links'"
+        message = f"'bridge: {key.bridge}' has no effect, because '{node}' {reason}"
+        remedy = "remove the key, or " + ("add an interface" if not names else "remove those links")
+        expansion.report(key.origin, message, remedy, "warning")
+
+
+def _conflict(node: str, interface: str, device: str, bridge: str | None) -> tuple[str, str]:
+    """Return the message and the remedy for a key that contradicts the link of its device."""
+    end = shown(f"{node}:{interface}")
+    if interface == device:
+        message = f"interface {end} is already linked to {shown(bridge)} under 'links'"
+        return message, "an interface has one link, so remove this key or that link"
+    state = "is linked to no bridge" if bridge is None else f"is linked to {shown(bridge)}"
+    message = f"VLAN interface {end} uses the link of {shown(device)}, which {state}"
+    return message, f"remove this key, and set the bridge of {shown(device)} instead"

@@ -1,0 +1,123 @@
+"""The state of one expansion: the long form so far, the errors, and the origin of each added entity."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from typing import Any, Final, NamedTuple, TypeGuard
+
+from vswitchctl.model.topology import NAME
+from vswitchctl.topology.checks.subject import MOST_GUESSES
+from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding, Severity
+from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, mark, path_text
+
+MAX_NAME_LENGTH: Final = 63
+ENDPOINT_KINDS: Final = ("namespace", "tun", "vm")
+
+_NAME: Final = re.compile(NAME)
+
+
+class Origin(NamedTuple):
+    """The path and the line of a short form in the file."""
+
+    path: Path
+    place: Place
+
+
+def is_name(value: object) -> TypeGuard[str]:
+    """Return whether the value is a valid name of an entity."""
+    return isinstance(value, str) and len(value) <= MAX_NAME_LENGTH and bool(_NAME.fullmatch(value))
+
+
+def copy_of(mapping: MarkedDict) -> MarkedDict:
+    """Return a shallow copy of a mapping, with its places."""
+    copy = MarkedDict(mapping.place)
+    copy.update(mapping)
+    copy.places.update(mapping.places)
+    return copy
+
+
+class Expansion:
+    """A document whose short forms are being expanded.
+
+    `data` is the long form. `broken` names the entities that could not be added because of an error, in the
+    form of `Shape.broken`, so that later checks do not report the consequences of that error.
+    """
+
+    def __init__(self, written: MarkedDict) -> None:
+        self.written = written
+        self.data = copy_of(written)
+        self.findings: list[Finding] = []
+        self.broken: set[str] = set()
+        self.too_large = False
+        self.origins: dict[Path, Path] = {}
+        """Maps the path of each added entity or key to the path of the short form that it comes from."""
+        self._guesses = 0
+
+    def report(self, origin: Origin, message: str, remedy: str, severity: Severity = "error") -> None:
+        """Add an error or a warning about a short form."""
+        file, line = origin.place
+        if len(self.findings) < MAX_FINDINGS:
+            self.findings.append(Finding(severity, file, line, path_text(origin.path), message, remedy))
+        elif len(self.findings) == MAX_FINDINGS:
+            self.findings.append(Finding("error", file, 0, "", *TOO_MANY_ERRORS))
+
+    def suggest(self, name: str, known: Collection[str], introduction: str) -> str:
+        """Return a hint for an unknown name. The number of hints is limited, because each takes time."""
+        self._guesses += 1
+        return one_of(name, known, introduction) if self._guesses <= MOST_GUESSES else ""
+
+    def entries(self, section: str) -> list[tuple[str, MarkedDict]]:
+        """Return the entries of a section that are mappings. The shape check reports the other entries."""
+        entries = self.data.get(section)
+        if not isinstance(entries, MarkedDict):
+            return []
+        return [(name, entry) for name, entry in entries.items() if isinstance(entry, MarkedDict)]
+
+    def replace(self, section: str, name: str, entry: MarkedDict) -> None:
+        """Replace an entry of a section, and keep its position and its line."""
+        if self.data[section] is self.written.get(section):
+            self.data[section] = copy_of(self.data[section])
+        self.data[section][name] = entry
+
+    def linked_ends(self) -> Iterator[tuple[str, str]]:
+        """Yield both ends of each well-formed link, once in each direction."""
+        links = self.data.get("links")
+        for link in links if isinstance(links, MarkedList) else (links,):
+            match link:
+                case {"ends": [str(first), str(second)]}:
+                    yield first, second
+                    yield second, first
+
+    def add_link(self, first: str, second: str, origin: Origin) -> None:
+        """Add a link after the links of the file, so that those keep their numbers."""
+        links = self._own_links(origin.place)
+        if links is not None:
+            self.origins["links", len(links)] = origin.path
+            links.put(mark({"ends": [first, second]}, origin.place), origin.place)
+
+    def omit_link(self) -> None:
+        """Record that a link is missing because of an error that has been reported."""
+        self.broken.add("links/omitted")
+
+    def _own_links(self, place: Place) -> MarkedList | None:
+        """Return a list of the links that may be changed, or None if the section is malformed."""
+        written: Any = self.data.get("links")
+        if written is not self.written.get("links"):
+            return written if isinstance(written, MarkedList) else None
+        place = self.data.places.get("links", place)
+        links = MarkedList(place)
+        if isinstance(written, MarkedList):
+            links.extend(written)
+            links.places.extend(written.places)
+        elif isinstance(written, MarkedDict) and "ends" in written:
+            links.put(written, written.place)
+        elif written is not None:
+            return None
+        self.data.put("links", links, place)
+        return links
+
+    def written_path(self, path: Path) -> Path:
+        """Translate a path of the long form to the path of what the user wrote."""
+        return self.origins.get(path[:2]) or self.origins.get(path[:3]) or path

@@ -1,0 +1,255 @@
+"""Expands `hosts` on a LAN or an overlay: each of the hosts gets a bridge that is linked to the node."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Mapping
+from typing import Final
+
+from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.placement import HOME
+from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.shape_words import NODES, kind_of
+from vswitchctl.topology.short_forms.bridge_keys import BRIDGE_KINDS, BridgeKey, NodeKeys
+from vswitchctl.topology.short_forms.expansion import Expansion, Origin, is_name
+from vswitchctl.topology.short_forms.name_lists import ALL, read_names
+from vswitchctl.topology.source import MarkedDict, MarkedList, mark, shown
+
+SPANNING_KINDS: Final = ("lan", "overlay")
+DEFAULT_PREFIX: Final = "br-"
+MAX_PREFIX_LENGTH: Final = 8
+MAX_HOST_LINKS: Final = 10_000
+"""Maximum number of links that the `hosts` keys of all nodes may stand for."""
+
+_HASH_LENGTH: Final = 6
+
+
+def bridge_name(host: str, prefix: str = DEFAULT_PREFIX) -> str:
+    """Return the name of a host's bridge. The name does not depend on the other hosts.
+
+    If the name is too long for a device, it is cut and ends with a hash of the host's name. Applied
+    topologies contain these names, so the algorithm must never change.
+    """
+    name = prefix + host
+    if len(name) <= IFNAME_MAX:
+        return name
+    digest = hashlib.blake2b(host.encode(), digest_size=_HASH_LENGTH // 2).hexdigest()
+    start = (prefix + host.partition(".")[0])[: IFNAME_MAX - _HASH_LENGTH - 1]
+    return f"{start.rstrip('-_.')}-{digest}"
+
+
+class HostBridges:
+    """The bridges of a document by host, including the bridges that the expansion adds."""
+
+    def __init__(self, expansion: Expansion) -> None:
+        self._expansion = expansion
+        hosts = expansion.data.get("hosts")
+        self.hosts: Mapping[str, object] = hosts if isinstance(hosts, MarkedDict) else {}
+        self.incomplete = "hosts/*" in expansion.broken or not isinstance(hosts, MarkedDict | None)
+        """Whether bridges may be missing because of an error that has been reported."""
+        self.added = defaultdict[str, dict[str, MarkedDict]](dict)
+        """Maps each LAN or overlay to the bridges that were added for it."""
+        self._nodes = dict(expansion.entries("nodes"))
+        self._names = {name: None for name, node in self._nodes.items() if node.get("kind") in BRIDGE_KINDS}
+        self._full_names: dict[str, str] = {}
+        self._host_of: dict[str, str] = {}
+        self._declared = defaultdict[str, list[str]](list)
+        for name, node in self._nodes.items():
+            is_remote = node.get("ovsdb") or node.get("openflow")
+            if node.get("kind") == "bridge" and not is_remote:
+                host = node.get("host") or (next(iter(self.hosts)) if len(self.hosts) == 1 else HOME)
+                self._host_of[name] = str(host)
+                self._declared[str(host)].append(name)
+
+    def host_of(self, bridge: str) -> str | None:
+        """Return the host of a local Open vSwitch bridge, or None for any other name."""
+        return self._host_of.get(self._full_names.get(bridge, bridge))
+
+    def bridges_for(self, node: str, host: str, prefix: str | None, origin: Origin) -> list[str]:
+        """Return the bridges of a host that may be linked to the node. Add a bridge if there is none."""
+        label = host or self._expansion.data.get("name")
+        if not is_name(label):
+            self.incomplete = True  # The shape check reports the name.
+            return []
+        name = bridge_name(label, prefix or DEFAULT_PREFIX)
+        if self._host_of.get(name) != host:
+            if prefix is None and self._declared[host]:
+                return self._declared[host]
+            if name in self._host_of or name in self._expansion.data["nodes"]:
+                self._report_taken(name, host, origin)
+                return []
+            keys = {"kind": "bridge", "host": host} if host else {"kind": "bridge"}
+            self.added[node][name] = mark(keys, origin.place)
+            self._expansion.origins["nodes", name] = origin.path
+            self._host_of[name], self._names[name] = host, None
+        self._full_names[(prefix or DEFAULT_PREFIX) + label] = name
+        return [name]
+
+    def _report_taken(self, name: str, host: str, origin: Origin) -> None:
+        self.incomplete = True
+        other_host = self._host_of.get(name)
+        if other_host == HOME:
+            return  # A later check reports that the bridge is on no host.
+        owner = f"a bridge of host {shown(other_host)}" if other_host else "another node"
+        message = f"cannot add the bridge '{name}' for {_describe(host)}: {owner} has that name"
+        keys = f"kind: bridge, host: {host}" if host else "kind: bridge"
+        self._expansion.report(origin, message, f"declare a bridge with another name: 'NAME: {{{keys}}}'")
+
+    def resolve(self, key: BridgeKey) -> str | None:
+        """Return the bridge that a `bridge` key names, or report that there is no such bridge.
+
+        The full name of a host's bridge is accepted even if the name of the device had to be shortened.
+        """
+        name, expansion = key.bridge or "", self._expansion
+        if name in self._names:
+            return name if is_name(name) else None
+        if name in self._full_names:
+            return self._full_names[name]
+        if name in expansion.data["nodes"]:
+            kind = self._nodes[name].get("kind") if name in self._nodes else None
+            if kind in tuple(NODES):
+                remedy = self._suggest("") or "name a node of 'kind: bridge'"
+                expansion.report(
+                    key.origin, f"{shown(name)} is a node of kind '{kind}', not a bridge", remedy
+                )
+        elif not self.incomplete:
+            remedy = self._suggest(name) or "declare it under 'nodes', with 'kind: bridge'"
+            expansion.report(key.origin, f"unknown bridge {shown(name)}", remedy)
+        return None
+
+    def _suggest(self, name: str) -> str:
+        host = name.removeprefix(DEFAULT_PREFIX)
+        own = self._declared.get(host) or [self._full_names.get(DEFAULT_PREFIX + host)]
+        if host in self.hosts and len(own) == 1 and own[0]:
+            return f"the bridge of host {shown(host)} is {shown(own[0])}"
+        return self._expansion.suggest(name, self._names, "the bridges are")
+
+
+def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys]) -> HostBridges:
+    """Add the bridges and the links that the `hosts` keys of LANs and overlays stand for."""
+    bridges = HostBridges(expansion)
+    wanted: list[tuple[str, str, list[str], Origin]] = []
+    for name, node in expansion.entries("nodes"):
+        if node.get("kind") not in SPANNING_KINDS:
+            bridges.incomplete |= "hosts" in node  # The shape check reports the key or the kind.
+            continue
+        if "hosts" not in node and "bridge_prefix" not in node:
+            continue
+        expansion.replace("nodes", name, node.without("hosts").without("bridge_prefix"))
+        prefix = _read_prefix(expansion, name, node, bridges)
+        if expansion.too_large:
+            continue
+        hosts = _read_hosts(expansion, name, node, bridges)
+        if len(wanted) + len(hosts) > MAX_HOST_LINKS:
+            _report_too_many(expansion, Origin(("nodes", name, "hosts"), node.places["hosts"]))
+            bridges.incomplete = True
+            continue
+        wanted += [
+            (name, host, bridges.bridges_for(name, host, prefix, at), at) for host, at in hosts.items()
+        ]
+    if wanted:
+        _link_bridges(expansion, wanted, _connected_hosts(expansion, keys_by_node, bridges))
+        _insert_bridges(expansion, bridges.added)
+    if bridges.incomplete:
+        expansion.omit_link()
+    return bridges
+
+
+def _describe(host: str) -> str:
+    return f"host '{host}'" if host else "the host"
+
+
+def _report_too_many(expansion: Expansion, origin: Origin) -> None:
+    message = (
+        f"the 'hosts' keys of the nodes would add more than {MAX_HOST_LINKS:,} links, which is the limit"
+    )
+    expansion.report(origin, message, "list only the hosts that each node needs, or split the topology")
+    expansion.too_large = True
+
+
+def _read_prefix(expansion: Expansion, name: str, node: MarkedDict, bridges: HostBridges) -> str | None:
+    prefix = node.get("bridge_prefix")
+    if prefix is None:
+        return None
+    origin = Origin(("nodes", name, "bridge_prefix"), node.places["bridge_prefix"])
+    if node.get("hosts") is None:
+        message = "'bridge_prefix' names the bridges that 'hosts' adds, and this node has no 'hosts'"
+        expansion.report(origin, message, "add 'hosts: all', or remove this key")
+    elif is_name(prefix) and len(prefix) <= MAX_PREFIX_LENGTH:
+        return prefix
+    else:
+        message = f"{shown(prefix)} cannot be the start of a bridge's name"
+        remedy = f"write a name of at most {MAX_PREFIX_LENGTH} characters, as in 'bridge_prefix: shop-'"
+        expansion.report(origin, message, remedy)
+    bridges.incomplete = True
+    return None
+
+
+def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: HostBridges) -> dict[str, Origin]:
+    """Return the hosts that the `hosts` key of a node names. A file without hosts has the one host HOME."""
+    value = node.get("hosts")
+    if value is None:
+        return {}
+    origin = Origin(("nodes", name, "hosts"), node.places["hosts"])
+    hosts: dict[str, Origin] | None = None
+    if not is_name(name) or (bridges.incomplete and not bridges.hosts):
+        pass  # The error in the node's name or in the list of hosts is reported elsewhere.
+    elif value == ALL:
+        hosts = dict.fromkeys(bridges.hosts or (HOME,), origin)
+    elif isinstance(value, MarkedList | str):
+        hosts = read_names(expansion, value, origin)
+        for host in [host for host in hosts or () if host not in bridges.hosts]:
+            hint = expansion.suggest(host, (ALL,) if host.lower() == ALL else bridges.hosts, "the hosts are")
+            remedy = hint or "write 'hosts: all', or add the host to 'hosts' at the top of the file"
+            expansion.report((hosts or {}).pop(host), f"unknown host {shown(host)}", remedy)
+            bridges.incomplete = True
+    else:
+        message = f"expected 'all' or a list of hosts, but this is {kind_of(value)}"
+        expansion.report(origin, message, "write 'hosts: all', or a list such as 'hosts: [hv1, hv2]'")
+    bridges.incomplete |= hosts is None
+    return hosts or {}
+
+
+def _connected_hosts(
+    expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], bridges: HostBridges
+) -> set[tuple[str, str | None]]:
+    """Return the pairs of a node and a host that the file already connects, by a link or by an uplink."""
+    lan_of = {
+        name: node["lan"]
+        for name, node in expansion.entries("nodes")
+        if node.get("kind") == "uplink" and isinstance(node.get("lan"), str)
+    }
+    pairs = list(expansion.linked_ends())
+    pairs += [(name, keys.of_node.bridge or "") for name, keys in keys_by_node.items() if keys.of_node]
+    return {(lan_of.get(end, end), bridges.host_of(other)) for end, other in pairs}
+
+
+def _link_bridges(
+    expansion: Expansion,
+    wanted: list[tuple[str, str, list[str], Origin]],
+    connected: set[tuple[str, str | None]],
+) -> None:
+    for node, host, candidates, origin in wanted:
+        if (node, host) in connected or not candidates:
+            continue
+        if len(candidates) == 1:
+            expansion.add_link(candidates[0], node, origin)
+            continue
+        message = (
+            f"{_describe(host)} has several bridges that '{node}' could be linked to: {list_some(candidates)}"
+        )
+        remedy = f"choose one under 'links', as in {{ends: [{candidates[0]}, {node}]}}"
+        expansion.report(origin, message, remedy)
+        expansion.omit_link()
+
+
+def _insert_bridges(expansion: Expansion, added: Mapping[str, Mapping[str, MarkedDict]]) -> None:
+    """Put the added bridges before the node that they were added for."""
+    declared: MarkedDict = expansion.data["nodes"]
+    nodes = MarkedDict(declared.place)
+    for name, node in declared.items():
+        for added_name, bridge in added.get(name, {}).items():
+            nodes.put(added_name, bridge, bridge.place)
+        nodes.put(name, node, declared.places[name])
+    expansion.data["nodes"] = nodes

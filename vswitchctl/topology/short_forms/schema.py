@@ -1,0 +1,56 @@
+"""Adds the short forms to the JSON Schema, which is derived from the model and so has only the long form."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from vswitchctl.topology.shape_words import NODES
+from vswitchctl.topology.short_forms.host_bridges import MAX_PREFIX_LENGTH, SPANNING_KINDS
+from vswitchctl.topology.short_forms.name_lists import ALL
+
+_NULL: Final = {"type": "null"}
+
+_SECTIONS: Final = {
+    "hosts": "The hosts of the topology: a list of names, or a mapping from each name to the host's keys.",
+    "tenants": "The tenants: a list of names, or a mapping. Default: one tenant with the topology's name.",
+}
+_TENANT: Final = "The tenant that owns it. You may leave this key out if the file has only one tenant."
+_NODE_BRIDGE: Final = (
+    "The bridge that this node is linked to. "
+    "On a node with interfaces, it applies to each interface that has no bridge or link of its own."
+)
+_INTERFACE_BRIDGE: Final = "The bridge that this interface is linked to. It overrides the node's bridge."
+_NODE_HOSTS: Final = (
+    "'all', or a list of hosts. Each of these hosts gets a bridge, br-HOST, that is linked to this node. "
+    "If the file declares a bridge on a host, that bridge is linked instead."
+)
+_PREFIX: Final = "The start of the names of the bridges that 'hosts' adds. Default: br-."
+
+
+def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
+    """Change the schema so that it accepts the short forms. `name` is the schema of a name."""
+    definitions = schema["$defs"]
+    names = {"type": "array", "items": name, "uniqueItems": True}
+    for key, description in _SECTIONS.items():
+        mapping = schema["properties"][key]
+        mapping["additionalProperties"] = {"anyOf": [mapping["additionalProperties"], _NULL]}
+        one_name = {**name, "not": {"const": ALL}} if key == "hosts" else name
+        schema["properties"][key] = _key(mapping.pop("title"), description, mapping, names, one_name)
+    for definition in definitions.values():
+        if "tenant" in definition.get("required", ()):
+            definition["required"].remove("tenant")
+            definition["properties"]["tenant"]["description"] = _TENANT
+            if not definition["required"]:
+                del definition["required"]
+    definitions["Interface"]["properties"]["bridge"] = _key("Bridge", _INTERFACE_BRIDGE, name, _NULL)
+    for kind, model in NODES.items():
+        keys = definitions[model.__name__]["properties"]
+        keys["bridge"] = _key("Bridge", _NODE_BRIDGE, name, _NULL)
+        if kind in SPANNING_KINDS:
+            keys["hosts"] = _key("Hosts", _NODE_HOSTS, {"const": ALL}, names, name, _NULL)
+            prefix = {**name, "maxLength": MAX_PREFIX_LENGTH}
+            keys["bridge_prefix"] = _key("Bridge Prefix", _PREFIX, prefix, _NULL)
+
+
+def _key(title: str, description: str, *forms: dict[str, Any]) -> dict[str, Any]:
+    return {"title": title, "description": description, "anyOf": list(forms)}

@@ -1,0 +1,53 @@
+"""Adds the `tenant` keys that a file with one tenant may leave out."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, copy_of, is_name
+from vswitchctl.topology.source import MarkedDict, mark
+
+_PLACEHOLDER: Final = "unnamed"
+"""The tenant of a file in which the name of the tenant is malformed. Such a file is never applied."""
+
+
+def imply_tenant(expansion: Expansion) -> None:
+    """Give the only tenant to each network, endpoint and router that names no tenant."""
+    owned = [
+        (section, name, entry)
+        for section in ("networks", "nodes", "routers")
+        for name, entry in expansion.entries(section)
+        if section != "nodes" or entry.get("kind") in ENDPOINT_KINDS
+    ]
+    without_tenant = [(section, name, entry) for section, name, entry in owned if "tenant" not in entry]
+    if not without_tenant:
+        return
+    tenant = _only_tenant(expansion, names_a_tenant=len(without_tenant) < len(owned))
+    if tenant is None:
+        return
+    for section, name, entry in without_tenant:
+        complete = copy_of(entry)
+        complete.put("tenant", tenant, expansion.data[section].places[name])
+        expansion.replace(section, name, complete)
+        expansion.origins[section, name, "tenant"] = (section, name)
+
+
+def _only_tenant(expansion: Expansion, *, names_a_tenant: bool) -> str | None:
+    """Return the file's only tenant, or None. A file without tenants gets one with the topology's name."""
+    data = expansion.data
+    tenants = data.get("tenants")
+    if "tenants/*" in expansion.broken or not isinstance(tenants, MarkedDict | None):
+        name = None
+    elif tenants:
+        if len(tenants) > 1:
+            return None
+        name = next(iter(tenants))
+    elif names_a_tenant:
+        return None
+    elif is_name(name := data.get("name")):
+        data.put("tenants", mark({name: {}}, data.places["name"]), data.places["name"])
+        expansion.origins["tenants", name] = ("name",)
+    if is_name(name):
+        return name
+    expansion.broken.add("tenants/*")
+    return _PLACEHOLDER

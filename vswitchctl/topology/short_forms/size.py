@@ -1,0 +1,32 @@
+"""Checks that the long form of a short file is within the size limits of a file."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from vswitchctl.topology.short_forms.expansion import Expansion, Origin
+from vswitchctl.topology.source import MAX_BYTES, MAX_NODES, Place, too_large, too_many
+
+
+def check_size(expansion: Expansion) -> None:
+    """Report an error if the expansion has made the document larger than a file may be."""
+    if not expansion.origins or expansion.too_large:
+        return
+    values = characters = 0
+    pending: list[Any] = [expansion.data]
+    while pending and values <= MAX_NODES:
+        value = pending.pop()
+        values += 1
+        if isinstance(value, str):
+            characters += len(value)
+        elif isinstance(value, dict):
+            values += len(value)
+            characters += sum(map(len, value))
+            pending += value.values()
+        elif isinstance(value, list):
+            pending += value
+    if values > MAX_NODES or characters > MAX_BYTES:
+        message, remedy = too_many() if values > MAX_NODES else too_large(characters)
+        origin = Origin((), Place(expansion.data.place.file))
+        expansion.report(origin, f"after its short forms are expanded, {message}", remedy)
+        expansion.too_large = True
