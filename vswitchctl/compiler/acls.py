@@ -15,6 +15,7 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
 from vswitchctl.model.topology import EndpointNode, Group, Topology
 from vswitchctl.pipeline import fields as f
+from vswitchctl.topology.vm_references import peer_ends
 
 Names = tuple[str, ...]
 
@@ -212,13 +213,10 @@ def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
         yield _term(address_range(name))
     elif kind == "network":
         yield from map(_term, map(address_range, topology.networks[name].subnets))
-    elif kind == "interface":
-        yield from _endpoint(topology, name)
-    else:
-        group = topology.groups[name]
-        yield from map(_term, map(address_range, group.addresses))
-        for member in group.members:
-            yield from _endpoint(topology, member)
+    elif kind == "group":
+        yield from map(_term, map(address_range, topology.groups[name].addresses))
+    for end in peer_ends(topology, peer):
+        yield from _endpoint(topology, end)
 
 
 def _endpoint(topology: Topology, end: str) -> Iterator[AddressTerm]:

@@ -122,7 +122,10 @@ def joining_nics(
         elsewhere = {of for topology, of in macs.get(nic.mac, ()) if topology != owner.topology}
         problem = OTHER_TENANT if elsewhere - {tenant} else ""
         name = node_name(domain.name)
-        yield JoiningNic(owner.topology, network, nic.portgroup, domain.uuid, name, nic.mac, problem)
+        exact_name = "" if name == domain.name else domain.name
+        yield JoiningNic(
+            owner.topology, network, nic.portgroup, domain.uuid, name, nic.mac, problem, exact_name
+        )
 
 
 def _declared(

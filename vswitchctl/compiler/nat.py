@@ -20,6 +20,7 @@ from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, Swi
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.topology.graph import Forwarding, Wires
 from vswitchctl.topology.nat import (
+    floating_target,
     forward_address,
     inner_address,
     leaves_by_an_endpoint,
@@ -248,8 +249,8 @@ def _way_out(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> 
 
 
 def _floating(topology: Topology, router: Router) -> Iterator[FloatingNat]:
-    for number, (address, text) in enumerate(router.floating.items(), 1):
-        found = target(topology, router, text)
+    for number, address in enumerate(router.floating, 1):
+        found = floating_target(topology, router, address)
         if found is not None:
             yield FloatingNat(number, pool_range(address).first, found.address)
 

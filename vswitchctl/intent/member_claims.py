@@ -226,6 +226,11 @@ def _invalid(row: Member) -> str:
     except ValidationError as error:
         return f"its row is invalid: {error.errors()[0]['msg']}"
     as_parsed = node.domain, node.nics, interface.ip, node_name(row.name)
-    if as_parsed != (row.domain, (row.mac,), addresses, row.name) or interface.chosen is not None:
+    is_named = not row.exact_name or node_name(row.exact_name) == row.name
+    if (
+        as_parsed != (row.domain, (row.mac,), addresses, row.name)
+        or interface.chosen is not None
+        or not is_named
+    ):
         return "its row is invalid: the name, the MAC address or an IP address is not in its standard form"
     return ""

@@ -18,6 +18,7 @@ from vswitchctl.errors import ApplyError, Conflict
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.member_claims import Claims, earliest_since
 from vswitchctl.intent.member_locks import OwnNotes
+from vswitchctl.intent.member_names import NameRanks
 from vswitchctl.intent.member_notes import (
     ADDRESS,
     LOCK,
@@ -52,12 +53,13 @@ MAX_SINCE = 1 << 62
 
 
 def unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
-    """Guards that fail a transaction where a member of a topology came, went or changed its address."""
-    rows = [{"mac": one.mac, "ip": one.ip} for one in members(tables).get(topology, ())]
+    """Guards that fail a transaction where a member of a topology came, went, or changed address or name."""
+    columns = ["mac", "ip", "name", "exact_name"]
+    rows = [{name: getattr(row, name) for name in columns} for row in members(tables).get(topology, ())]
     yield {
         "op": "wait", "table": MEMBER, "timeout": 0,
         "where": [["topology", "==", topology], ["network", "!=", ""]],
-        "columns": ["mac", "ip"], "until": "==", "rows": rows,
+        "columns": columns, "until": "==", "rows": rows,
     }  # fmt: skip
 
 
@@ -251,6 +253,7 @@ class _Rows:
         self._former = defaultdict[Key, list[Member]](list)
         for one in (*self._reported, *known):
             self._former[one.domain, one.mac].append(one)
+        self._name_ranks = NameRanks(host, reported, known, nics)
         self._zones = zones
         self._meters = {*stored.meters.values(), *(one.meter for one in self._reported)}
         self._last = max((one.since for one in reported if one.since < MAX_SINCE), default=0)
@@ -283,7 +286,9 @@ class _Rows:
             self._last = since = (self._last // MOVES + 1) * MOVES
             self._zones.add(zone)
             self._meters.add(meter)
-        return Member(self._host, *nic._replace(problem=nic.problem or problem), ip, zone, meter, since)
+        identity = nic._replace(problem=nic.problem or problem)._asdict()
+        rank = self._name_ranks.rank(nic)
+        return Member(self._host, **identity, ip=ip, zone=zone, meter=meter, since=since, name_rank=rank)
 
     def _addresses(self, nic: JoiningNic, former: Member | None) -> tuple[str, str]:
         """Its addresses, or why it has none."""

@@ -196,6 +196,13 @@ TOPOLOGY_HOST = Table(
 )
 
 TENANT = Table("Tenant", Tenant, _ABOUT, entity="tenants/{name}")
+ALLOWED_PAIR = Table(
+    "Allowed_Pair",
+    AllowedPair,
+    {"mac": OPTIONAL, "ip": OPTIONAL, **_ABOUT},
+    stored=("position",),
+    identity="",
+)
 PORT_GROUP = Table(
     "Port_Group",
     PortGroup,
@@ -211,6 +218,7 @@ PORT_GROUP = Table(
         **_ABOUT,
     },
     entity="networks/{parent}/{name}",
+    holds=(Held("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
 )
 NETWORK = Table(
     "Network",
@@ -254,13 +262,6 @@ LINUX_BRIDGE = Table(
     {"network": PLAIN, "external": PLAIN, "learn_limit": LEARNED, **_PLACED},
     entity="nodes/{name}",
     constant={"kind": "linux-bridge"},
-)
-ALLOWED_PAIR = Table(
-    "Allowed_Pair",
-    AllowedPair,
-    {"mac": OPTIONAL, "ip": OPTIONAL, **_ABOUT},
-    stored=("position",),
-    identity="",
 )
 INTERFACE = Table(
     "Interface",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -25,7 +25,8 @@ class JoiningNic(NamedTuple):
     """A NIC of a domain on this host that names a network of a topology.
 
     portgroup: '' for the default one. domain: the domain's UUID; name: its name. problem: why it is refused,
-    where this host alone knows that; '' for nothing.
+    where this host alone knows that; '' for nothing. exact_name: the domain's name in libvirt, if `node_name`
+    had to change it.
     """
 
     topology: str
@@ -35,6 +36,7 @@ class JoiningNic(NamedTuple):
     name: str
     mac: str
     problem: str = ""
+    exact_name: str = ""
 
 
 class Member(NamedTuple):
@@ -44,6 +46,8 @@ class Member(NamedTuple):
     since: the higher, the later it joined. Of two with one MAC address or name, the first has it; of several
     hosts with the domain, as after its migration, the first one's report counts. A host can forge this value,
     so `intent/member_claims.py` corrects the order when the rows are read.
+    name_rank: the position of the domain among the domains that have its name in the network. The domain with
+    the lowest rank has had the name longest, and the reference NETWORK/DOMAIN matches that domain.
     """
 
     host: str
@@ -58,10 +62,25 @@ class Member(NamedTuple):
     zone: int
     meter: int
     since: int
+    exact_name: str = ""
+    name_rank: int = 0
 
     @property
     def nic(self) -> JoiningNic:
-        return JoiningNic(*self[1:8])
+        return JoiningNic(*self[1:8], self.exact_name)
+
+    @property
+    def domain_name(self) -> str:
+        """Return the name of the domain as libvirt has it."""
+        return self.exact_name or self.name
+
+
+def effective(members: Iterable[Member]) -> list[Member]:
+    """One report on each NIC: the first, while several hosts have its domain. In a stable order."""
+    first: dict[tuple[str, str], Member] = {}
+    for member in sorted(members, key=lambda one: (one.since, one.host, one.domain, one.mac)):
+        first.setdefault((member.domain, member.mac), member)
+    return list(first.values())
 
 
 class RefusedClaim(NamedTuple):

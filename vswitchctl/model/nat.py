@@ -65,8 +65,8 @@ class Forward(BaseModel):
     port: Ports = Field(description="a port, or a range, e.g. '8000-8100'")
     to: Annotated[tuple[str, ...], ONE_OR_MANY] = Field(
         min_length=1,
-        description="'node' or 'node:interface', with ':PORT' where that is another one; several share the "
-        "connections",
+        description="'node', 'node:interface' or NETWORK/DOMAIN, followed by ':PORT' if the port differs; "
+        "several targets share the connections",
     )
     protocol: Annotated[Literal["tcp", "udp", "sctp"], ANY_CASE] = "tcp"
     address: OuterAddress | None = Field(None, description="the first one of 'nat' where absent")

@@ -63,6 +63,11 @@ def _peer(value: Any) -> Any:
         raise ValueError(f"not an address; write {{network: {value}}} or {{group: {value}}}, whichever it is")
     if re.fullmatch("[A-Za-z0-9_.-]+:[A-Za-z0-9_.:-]+", value) and re.search("[^0-9A-Fa-f:.]", value):
         raise ValueError(f'not an address; write {{interface: "{value}"}}')
+    if re.fullmatch("[A-Za-z0-9_.-]*[A-Za-z][A-Za-z0-9_.-]*/.+", value):
+        raise ValueError(
+            f"not an address; write {{interface: {value}}} for a VM, "
+            f"or {{portgroup: {value}}} for a port group"
+        )
     return {"cidr": value}
 
 
@@ -78,7 +83,7 @@ Protocol = Annotated[int | str, BeforeValidator(_protocol)]
 
 
 class Peer(BaseModel):
-    """The other side of a rule: a subnet, a network, a group or an interface; an empty one matches any."""
+    """The other side of a rule: a subnet, network, group, interface or port group. Default: any peer."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -86,17 +91,21 @@ class Peer(BaseModel):
     network: str | None = None
     group: str | None = None
     interface: str | None = None
+    portgroup: str | None = Field(None, description="NETWORK/NAME: the NICs that are in this port group")
 
     @model_validator(mode="after")
     def _one(self) -> Peer:
         if len(self.named) > 1:
-            raise ValueError("a peer is one of cidr, network, group and interface; write a rule for each")
+            raise ValueError(
+                "a peer is one of cidr, network, group, interface and portgroup; write a rule for each"
+            )
         return self
 
     @property
     def named(self) -> dict[str, str]:
         """What is given: nothing for any peer, else one key and its value."""
         given = {"cidr": self.cidr, "network": self.network, "group": self.group, "interface": self.interface}
+        given["portgroup"] = self.portgroup
         return {key: value for key, value in given.items() if value is not None}
 
 

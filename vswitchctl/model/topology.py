@@ -180,6 +180,15 @@ class Tenant(Entity):
     """An owner of networks and namespaces. Two tenants exchange no packet, unless a router connects them."""
 
 
+class AllowedPair(Entity):
+    """A source that an interface may use beside its own MAC with its own addresses."""
+
+    mac: Mac | None = Field(None, description="the interface's own where absent")
+    ip: AllowedAddresses | None = Field(
+        None, description="an address or a subnet; the interface's own addresses where absent"
+    )
+
+
 class PortGroup(Entity):
     """What a NIC has that joins a network by its name in libvirt: see the same keys of an interface."""
 
@@ -191,6 +200,9 @@ class PortGroup(Entity):
     qos: Name | None = None
     storm: Storm = Storm()
     trunk: Literal["all"] | None = None
+    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = Field(
+        (), description="additional source addresses that each NIC in the port group may use"
+    )
 
 
 class Network(Entity):
@@ -222,15 +234,6 @@ class Network(Entity):
     )
     portgroups: dict[Name, PortGroup] = Field(
         default_factory=dict, description="policy of members that name one there; 'default' is of all others"
-    )
-
-
-class AllowedPair(Entity):
-    """A source that an interface may use beside its own MAC with its own addresses."""
-
-    mac: Mac | None = Field(None, description="the interface's own where absent")
-    ip: AllowedAddresses | None = Field(
-        None, description="an address or a subnet; the interface's own addresses where absent"
     )
 
 
@@ -543,7 +546,7 @@ class Router(Entity):
         None, description="the address that its networks have outside, or a pool, e.g. 198.51.100.16/30"
     )
     floating: dict[OuterAddress, EndText] = Field(
-        default_factory=dict, description="outer addresses of single interfaces, one to one"
+        default_factory=dict, description="floating IPs, each with its interface or NETWORK/DOMAIN"
     )
     forwards: Annotated[tuple[Forward, ...], ONE_OR_MANY] = ()
 

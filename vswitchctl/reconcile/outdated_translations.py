@@ -13,7 +13,7 @@ from typing import NamedTuple
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.nat import Range, pool_range
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.nat import Target, forward_address, target
+from vswitchctl.topology.nat import Target, floating_target, forward_address, target
 
 
 class _Forward(NamedTuple):
@@ -60,7 +60,7 @@ def translations(topology: Topology | None, name: str) -> Translations | None:
     if topology is None or router is None or router.outside is None:
         return None
     floating = {
-        pool_range(address).first: target(topology, router, to) for address, to in router.floating.items()
+        pool_range(address).first: floating_target(topology, router, address) for address in router.floating
     }
     return Translations(
         None if router.nat is None else pool_range(router.nat),

@@ -10,6 +10,7 @@ from typing import Generic, TypeVar
 from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import Member
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.plan import Change
 from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs, Owner, Remark
@@ -55,6 +56,7 @@ class Outcome:
     generation: the one that was compiled. verified: read back and found as declared.
     failures / pending: entity -> reason. gone: the topology is no longer in the intent.
     remarks: notes that nothing waits for, such as on a virtual machine that does not run.
+    members: the NICs that had joined the topology by a network's name when it was compiled.
     """
 
     generation: int
@@ -63,6 +65,7 @@ class Outcome:
     pending: Mapping[Owner, str]
     gone: bool = False
     remarks: Mapping[Owner, Remark] = field(default_factory=dict)
+    members: tuple[Member, ...] = field(default=(), compare=False, repr=False)
 
 
 def parts(outcomes: Mapping[str, Outcome]) -> tuple[frozenset[str], Mapping[str, str]]:
@@ -87,7 +90,9 @@ def outcomes(
         failed |= _of(name, failures)
         waiting = {owner: text for owner, text in _of(name, pending).items() if owner not in failed}
         verified = not failed and not waiting
-        found[name] = Outcome(stored.generation, verified, failed, waiting, remarks=own)
+        found[name] = Outcome(
+            stored.generation, verified, failed, waiting, remarks=own, members=stored.members
+        )
     gone = {name for name, outcome in last.items() if not (outcome.gone and outcome.verified)}
     gone |= {owner.topology for owner in failures}
     for name in sorted(gone - intent.keys()):

@@ -20,6 +20,7 @@ from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.conntrack import ENDED, FROM_PORT, NUMBERS, Connection
 from vswitchctl.model.intent import Intent, Stored, nodes_at, zone_parts
+from vswitchctl.model.members import Member
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop
@@ -28,6 +29,7 @@ from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.topology.acl_verdicts import Acls, Rulings, parsed
 from vswitchctl.topology.traffic import Traffic
+from vswitchctl.topology.vm_references import parse_reference, peer_ends, peer_members
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
@@ -95,16 +97,14 @@ def revoked(
 def _knows_macs(topology: Topology, acls: Acls) -> bool:
     """Whether a rule of them has a peer without addresses: flows match the MAC, which conntrack lacks."""
     for rule in (rule for acl in acls for rule in topology.acls[acl]):
-        group = topology.groups.get(rule.peer.group or "")
-        members = (rule.peer.interface,) if rule.peer.interface else group.members if group else ()
-        found = (topology.interface(member) for member in members)
+        found = map(topology.interface, peer_ends(topology, rule.peer))
         if any(one is None or not one.ip for one in found):
             return True
     return False
 
 
 class Revoked(Worker, Watcher):
-    """Checks connections after each pass that brought another generation. Thread-safe."""
+    """Checks connections after each pass that brought another generation or other members. Thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: Loop, appctl: Unixctl) -> None:
         super().__init__("connections that are allowed no more", self._look)
@@ -118,19 +118,23 @@ class Revoked(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
         """See `Watcher.passed`."""
-        if _generations(before) != _generations(after):
+        if _versions(before) != _versions(after):
             self.wake()
 
     def _look(self) -> None:
         """End denied streams and outdated translations. Raises Unreachable, ApplyError to be retried."""
-        made = _generations(self._loop.current()[0])
-        intent = {name: one for name, one in self._read().items() if made.get(name) == one.generation}
+        made = _versions(self._loop.current()[0])
+        intent = {
+            name: one for name, one in self._read().items() if made.get(name) == (one.generation, one.members)
+        }
         for name, stored in intent.items():
             former = self._seen.get(name)
-            if former is None or former.generation != stored.generation:
+            is_edited = former is None or former.generation != stored.generation
+            if is_edited or (former is not None and former.members != stored.members):
                 before = None if former is None else former.topology
-                zones = self._zones[name](stored, self._loop.host)
-                self._end(stored, tightened(before, stored.topology, zones))
+                if is_edited or _has_joining_peers(stored.topology):
+                    zones = self._zones[name](stored, self._loop.host)
+                    self._end(stored, tightened(before, stored.topology, zones))
                 self._end_translated(stored, before)
             self._seen[name] = stored
         for name in self._seen.keys() - made.keys():
@@ -166,6 +170,16 @@ class Revoked(Worker, Watcher):
                 LOG.info("%d connections had a former translation, and ended", len(some), extra=router)
 
 
-def _generations(last: Pass) -> dict[str, int]:
-    """Generations of the topologies that are as declared."""
-    return {name: one.generation for name, one in last.outcomes.items() if one.verified and not one.gone}
+def _has_joining_peers(topology: Topology) -> bool:
+    """Return whether the addresses of a rule's peer depend on the VMs that have joined by name."""
+    peers = {rule.peer for rules in topology.acls.values() for rule in rules}
+    return any(peer.portgroup or any(map(parse_reference, peer_members(topology, peer))) for peer in peers)
+
+
+def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
+    """Return the generation and the members of each topology that is as declared."""
+    return {
+        name: (one.generation, one.members)
+        for name, one in last.outcomes.items()
+        if one.verified and not one.gone
+    }

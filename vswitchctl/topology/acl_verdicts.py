@@ -23,6 +23,7 @@ from vswitchctl.topology.traffic import (
     Traffic,
     spans,
 )
+from vswitchctl.topology.vm_references import peer_ends
 
 BITS = {4: 32, 6: 128}
 """IP version -> bits of an address."""
@@ -163,13 +164,10 @@ class Rulings:
             yield peer.cidr
         elif peer.network is not None:
             yield from topology.networks[peer.network].subnets
-        elif peer.interface is not None:
-            yield from self._hosts(peer.interface)
         elif peer.group is not None:
-            group = topology.groups[peer.group]
-            yield from group.addresses
-            for member in group.members:
-                yield from self._hosts(member)
+            yield from topology.groups[peer.group].addresses
+        for end in peer_ends(topology, peer):
+            yield from self._hosts(end)
 
     def _hosts(self, end: str) -> Iterator[str]:
         interface = self._topology.interface(end)

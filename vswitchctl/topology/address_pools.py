@@ -50,6 +50,8 @@ class NamedAddresses:
             if interface.allowed:
                 self._spans[interface.network] += (Span.of(pair.ip) for pair in interface.allowed if pair.ip)
         for name, network in topology.networks.items():
+            for group in network.portgroups.values():
+                self._spans[name] += (Span.of(pair.ip) for pair in group.allowed if pair.ip)
             if network.dhcp is not None:
                 servers = (network.dhcp.gateway, *network.dhcp.ntp, *(one.via for one in network.dhcp.routes))
                 self._spans[name] += (Span.of(address) for address in servers if address is not None)

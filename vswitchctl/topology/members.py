@@ -15,6 +15,7 @@ from typing import Final
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import DEFAULT_GROUP, Member
+from vswitchctl.model.members import effective as effective  # noqa: PLC0414  # most modules import it here
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.topology import (
@@ -35,6 +36,7 @@ from vswitchctl.model.vlan_interfaces import unlinked
 from vswitchctl.topology.free_addresses import Taken
 from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.reserved_macs import ReservedMacs
+from vswitchctl.topology.vm_references import JoinedInterface, claimants
 
 OTHER_TENANT: Final = "another tenant has its MAC address; give the NIC another one"
 """Why a NIC is refused. It does not say which tenant: the owner of the network may read it."""
@@ -96,14 +98,6 @@ def with_members(stored: Stored, members: tuple[Member, ...]) -> Stored:
     return MemberNodes()(stored, members)
 
 
-def effective(members: Iterable[Member]) -> list[Member]:
-    """One report on each NIC: the first, while several hosts have its domain. In a stable order."""
-    first: dict[tuple[str, str], Member] = {}
-    for member in sorted(members, key=lambda one: (one.since, one.host, one.domain, one.mac)):
-        first.setdefault((member.domain, member.mac), member)
-    return list(first.values())
-
-
 def group_of(network: Network, name: str) -> tuple[str, PortGroup | None]:
     """The port group of a NIC that names this one, and its policy; None where there is none of that name."""
     name = name or DEFAULT_GROUP
@@ -151,7 +145,7 @@ def _joined(
     declared = Topology(name=name).model_copy(
         update={"nodes": nodes, "links": links, "networks": networks, "hosts": hosts, "routers": routers}
     )
-    joining = _Joining(declared, home)
+    joining = _Joining(declared, home, claimants(members, hosts))
     for member in effective(members):
         joining.add(member)
     own_zones = _numbered(joining.zones, zones, range(LAST_ZONE, 0, -1))
@@ -180,7 +174,9 @@ def _numbered(wanted: Mapping[str, int], taken: Mapping[str, int], free: Iterabl
 class _Joining:
     """Collects the nodes of members, one after the other."""
 
-    def __init__(self, declared: Topology, home: str) -> None:
+    def __init__(self, declared: Topology, home: str, names: Mapping[tuple[str, str], list[Member]]) -> None:
+        """Prepare to add members. `names` is the result of `claimants`."""
+        self._holders = {name: nics[0].domain for name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
         self.links: list[Link] = []
         self.sources: dict[str, str] = {}
@@ -198,8 +194,11 @@ class _Joining:
         for end, interface in declared.endpoints().items():
             self._take(end, interface, declared.endpoint_mac(end))
             for pair in interface.allowed:
-                self._allowed[interface.network, pair.mac] = end
+                self._allowed[interface.network, pair.mac] = f"'{end}'"
         for network, spec in declared.networks.items():
+            for name, group in spec.portgroups.items():
+                for pair in group.allowed:
+                    self._allowed[network, pair.mac] = f"port group '{network}/{name}'"
             if spec.gateway:
                 gateway = declared.gateway_mac(network)
                 self._macs.setdefault(gateway, []).append((f"the gateway of {network}", network))
@@ -244,7 +243,10 @@ class _Joining:
             )
             return
         end = f"{name}:{member.mac}"
-        interface = Interface(
+        holds_name = self._holders.get((member.network, member.domain_name)) == member.domain
+        interface = JoinedInterface(
+            portgroup=group_name,
+            held_name=member.domain_name if holds_name else "",
             network=member.network,
             ip=tuple(member.ip.split()),
             **{key: getattr(group, key) for key in PortGroup.model_fields if key != "description"},
@@ -307,7 +309,7 @@ class _Joining:
             if use := self._reserved.use(network, mac):
                 yield f"its MAC address is reserved for {use}; {remedy}"
             if user := self._allowed.get((network, mac)):
-                yield f"its MAC address is among the 'allowed' addresses of '{user}'; {remedy}"
+                yield f"its MAC address is among the 'allowed' addresses of {user}; {remedy}"
 
     def _problems(self, member: Member, network: Network) -> Iterator[str]:
         """Why a member is refused."""

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from vswitchctl.memo import Latest
 from vswitchctl.model.nat import Forward, Range, pool_range
 from vswitchctl.model.topology import EndpointNode, Router, Topology
+from vswitchctl.topology.vm_references import named_ends, parse_reference, split_reference_port
 
 
 class Target(NamedTuple):
@@ -78,13 +79,13 @@ def behind(topology: Topology, address: str, protocol: str, port: int) -> Target
     if router is None:
         return None
     if address in router.floating:
-        return target(topology, router, router.floating[address])
+        return floating_target(topology, router, address)
     number = int(IPv4Address(address))
     for forward in router.forwards:
         first, last = forward.ports
         fits = forward.protocol == protocol and first <= port <= last
         if fits and forward_address(router, forward) == number:
-            return target(topology, router, forward.to[0])
+            return next(filter(None, (target(topology, router, text) for text in forward.to)), None)
     return None
 
 
@@ -95,12 +96,22 @@ def forward_address(router: Router, forward: Forward) -> int | None:
 
 
 def inner_ends(topology: Topology, router: Router, text: str) -> tuple[str, ...]:
-    """The interfaces that 'node' or 'node:interface' names, in networks of the router."""
+    """The interfaces that 'node' or 'node:interface' names, in networks of the router.
+
+    NETWORK/DOMAIN names only the first NIC of its VM, so a NIC that is added later changes nothing.
+    """
+    if parse_reference(text) is not None:
+        return named_ends(topology, text)[:1]
     if topology.interface(text) is not None:
         return (text,)
     node = topology.nodes.get(text)
     interfaces = node.interfaces.items() if isinstance(node, EndpointNode) else ()
     return tuple(f"{text}:{name}" for name, one in interfaces if one.network in router.networks)
+
+
+def floating_target(topology: Topology, router: Router, address: str) -> Target | None:
+    """Return the interface behind a floating IP, or None if its reference matches no VM."""
+    return _target_at(topology, router, router.floating[address], 0)
 
 
 def lone_addresses(topology: Topology, router: Router) -> dict[str, str]:
@@ -111,7 +122,7 @@ def lone_addresses(topology: Topology, router: Router) -> dict[str, str]:
         for text in forward.to
         if (one := target(topology, router, text))
     }
-    found = {address: target(topology, router, text) for address, text in router.floating.items()}
+    found = {address: floating_target(topology, router, address) for address in router.floating}
     return {
         address: one.end for address, one in found.items() if one is not None and one.end not in forwarded
     }
@@ -129,6 +140,8 @@ def leaves_by_an_endpoint(topology: Topology, router: Router) -> bool:
 
 def split_port(topology: Topology, text: str) -> tuple[str, int]:
     """'web1:eth0:80' -> ('web1:eth0', 80). A NIC's name may end in digits: what names one has no port."""
+    if reference := split_reference_port(text):
+        return reference
     end, _, port = text.rpartition(":")
     if topology.interface(text) is None and end and port.isdecimal():
         return end, int(port)
@@ -143,8 +156,11 @@ def inner_address(topology: Topology, end: str) -> int | None:
 
 
 def target(topology: Topology, router: Router, text: str) -> Target | None:
-    """What a text in `floating` or `forwards` stands for; None where that is not one address."""
-    name, port = split_port(topology, text)
+    """What a text in `forwards` stands for; None where that is not one address."""
+    return _target_at(topology, router, *split_port(topology, text))
+
+
+def _target_at(topology: Topology, router: Router, name: str, port: int) -> Target | None:
     ends = inner_ends(topology, router, name)
     address = inner_address(topology, ends[0]) if len(ends) == 1 else None
     return None if address is None else Target(ends[0], address, port)

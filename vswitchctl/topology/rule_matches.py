@@ -17,6 +17,7 @@ from vswitchctl.model.policy import Peer, Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.acl_verdicts import BITS, parsed
 from vswitchctl.topology.traffic import NUMBERS, spans
+from vswitchctl.topology.vm_references import parse_reference, peer_members
 
 Ranges = tuple[tuple[int, int], ...]
 """Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""
@@ -167,14 +168,17 @@ class PeerAddresses:
         """Yield each prefix or symbol of the peer, together with a range that is certain to contain it."""
         topology = self._topology
         subnets = [peer.cidr] if peer.cidr is not None else []
-        ends = [peer.interface] if peer.interface is not None else []
         if peer.network is not None:
             subnets += topology.networks[peer.network].subnets
         if peer.group is not None:
             subnets += topology.groups[peer.group].addresses
-            ends += topology.groups[peer.group].members
-        for end in ends:
+        if peer.portgroup is not None:
+            yield from self._joining(self._symbol(peer), peer.portgroup)
+        for end in peer_members(topology, peer):
             interface, symbol = topology.interface(end), self._symbol(end)
+            if parse_reference(end) is not None:
+                yield from self._joining(symbol, end)
+                continue
             if interface is None or (not interface.ip and interface.chosen is None):
                 yield symbol, symbol
                 continue
@@ -183,6 +187,11 @@ class PeerAddresses:
                 pools = self._ranges(topology.networks[interface.network].subnets)
                 yield from ((symbol, pool) for pool in pools)
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
+
+    def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
+        """Return the symbol of VMs that join by name, together with each subnet of their network."""
+        subnets = self._topology.networks[name.partition("/")[0]].subnets
+        return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]
 
     def _symbol(self, subject: str | Peer) -> tuple[int, int]:
         number = self._symbols.setdefault(subject, SYMBOLS + 1 + len(self._symbols))

@@ -19,6 +19,7 @@ from vswitchctl.model.topology import (
     Topology,
     link_name,
 )
+from vswitchctl.topology.vm_references import tenant_of
 
 
 @dataclass(frozen=True)
@@ -53,7 +54,7 @@ def own(topology: Topology, tenant: str) -> Own | None:
     linux = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
     links = tuple(link for link in topology.links if not (ends.keys() | linux).isdisjoint(link.ends))
     acls = _acls(topology, ends)
-    groups = _groups(topology, acls, ends)
+    groups = _groups(topology, acls, tenant)
     document = topology.model_copy(
         update={
             "description": "",
@@ -100,7 +101,7 @@ def _acls(topology: Topology, ends: dict[str, Interface]) -> set[str]:
     return mine - others
 
 
-def _groups(topology: Topology, acls: set[str], ends: dict[str, Interface]) -> set[str]:
+def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
     mine, others = set[str](), set[str]()
     for name, rules in topology.acls.items():
         named = {rule.peer.group for rule in rules if rule.peer.group is not None}
@@ -108,7 +109,7 @@ def _groups(topology: Topology, acls: set[str], ends: dict[str, Interface]) -> s
     return {
         name
         for name, group in topology.groups.items()
-        if name in mine - others and ends.keys() >= set(group.members)
+        if name in mine - others and all(tenant_of(topology, end) == tenant for end in group.members)
     }
 
 

@@ -9,7 +9,6 @@ from typing import Final
 from vswitchctl.memo import Latest
 from vswitchctl.model.policy import MAX_ACLS, MAX_RULES, Peer, Rule
 from vswitchctl.model.topology import (
-    EndpointNode,
     Group,
     Interface,
     Namespace,
@@ -19,7 +18,14 @@ from vswitchctl.model.topology import (
     split_end,
 )
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject, placed_interfaces
-from vswitchctl.topology.source import Path, shown
+from vswitchctl.topology.checks.vm_references import (
+    portgroup_issues,
+    reference_issues,
+    stray_port,
+    unknown_endpoint,
+)
+from vswitchctl.topology.source import Path
+from vswitchctl.topology.vm_references import parse_reference, peer_ends, peer_members, tenant_of
 
 SECTIONS = ("groups", "acls")
 """The sections of a topology that nothing else of it depends on."""
@@ -43,7 +49,7 @@ def _group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
     tenants: dict[str, str] = {}
     for number, end in enumerate(group.members):
         yield from _endpoint(subject, end, (*path, "members", number))
-        tenant = _tenant(subject, end)
+        tenant = tenant_of(subject.topology, end)
         if tenant is not None:
             tenants.setdefault(tenant, end)
     if len(tenants) > 1:
@@ -53,14 +59,11 @@ def _group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
 
 
 def _endpoint(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
-    if subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end)[0]):
-        remedy = subject.suggestion(end, subject.ends, "the endpoints are")
-        yield Issue(path, f"unknown endpoint {shown(end)}", remedy)
-
-
-def _tenant(subject: Subject, end: str) -> str | None:
-    node = subject.topology.nodes.get(split_end(end)[0])
-    return node.tenant if isinstance(node, EndpointNode) else None
+    if name := parse_reference(end):
+        yield from reference_issues(subject, name, path)
+        yield from stray_port(name, path)
+    elif subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end)[0]):
+        yield unknown_endpoint(subject, end, path, subject.topology.networks)
 
 
 def rules(subject: Subject) -> Iterator[Issue]:
@@ -92,6 +95,8 @@ def _rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
     for kind, name in rule.peer.named.items():
         if kind == "interface":
             yield from _endpoint(subject, name, (*where, kind))
+        elif kind == "portgroup":
+            yield from portgroup_issues(subject, name, (*where, kind))
         elif kind != "cidr":
             yield from subject.unknown(f"{kind}s", name, (*where, kind))
     family = {"icmp": 4, "icmpv6": 6}.get(str(rule.protocol))
@@ -209,10 +214,8 @@ def _peer_tenant(subject: Subject, peer: Peer) -> str | None:
     if peer.network is not None:
         network = subject.network(peer.network)
         return network.tenant if network is not None else None
-    if peer.interface is not None:
-        return _tenant(subject, peer.interface)
-    group = subject.topology.groups.get(peer.group or "")
-    return next((_tenant(subject, end) for end in group.members), None) if group is not None else None
+    names = (peer.portgroup,) if peer.portgroup is not None else peer_members(subject.topology, peer)
+    return tenant_of(subject.topology, names[0]) if names else None
 
 
 def _stateless_first(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
@@ -236,9 +239,7 @@ def routed_peers(subject: Subject) -> Iterator[Issue]:
     routers = subject.routers
     for name, acl in subject.topology.acls.items() if routers else ():
         for number, rule in enumerate(acl):
-            group = subject.topology.groups.get(rule.peer.group or "")
-            ends = (rule.peer.interface,) if rule.peer.interface else group.members if group else ()
-            for end in ends:
+            for end in peer_ends(subject.topology, rule.peer):
                 interface = subject.topology.interface(end)
                 if interface is not None and not interface.ip and interface.network in routers:
                     message = (

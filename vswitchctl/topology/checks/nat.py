@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right, insort
+from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_address, ip_network
 from operator import itemgetter
@@ -11,6 +12,7 @@ from vswitchctl.model.nat import Forward, Range
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Network, Router, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.checks.vm_references import reference_issues, stray_port, unknown_endpoint
 from vswitchctl.topology.nat import (
     forward_address,
     inner_address,
@@ -23,6 +25,7 @@ from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.source import Path, shown
 from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
+from vswitchctl.topology.vm_references import VmName, parse_reference
 
 IPV6_STAYS = "only IPv4 addresses are translated; IPv6 leaves by one of the router's own 'networks'"
 
@@ -230,18 +233,57 @@ def targets(subject: Subject) -> Iterator[Issue]:
         for address, text in router.floating.items():
             path: Path = ("routers", name, "floating", address)
             yield from _target(subject, router, text, path)
+            if reference := parse_reference(text):
+                yield from stray_port(reference, path)
             for end in inner_ends(subject.topology, router, text)[:1]:
                 if end in holders:
                     message = f"'{end}' has floating address {holders[end]} already"
                     yield Issue(path, message, "an interface has one: use 'forwards' for a second one")
                 holders.setdefault(end, address)
+        yield from _repeated_references(subject, name, router)
         yield from _forwards(subject, name, router)
+
+
+def _repeated_references(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
+    """Report two floating IPs that may lead to the same NIC of a VM that joins by name."""
+    earlier = defaultdict[tuple[str, str], dict[str, str]](dict)
+    for address, text in router.floating.items():
+        reference = parse_reference(text)
+        if reference is None or inner_ends(subject.topology, router, text):
+            continue
+        by_mac = earlier[reference.network, reference.domain_name]
+        other = (
+            by_mac.get(reference.mac) or by_mac.get("")
+            if reference.mac
+            else next(iter(by_mac.values()), None)
+        )
+        if other is not None:
+            message = f"{shown(text)} has floating address {other} already"
+            remedy = "use 'forwards' for a second address, or name each NIC as NETWORK/DOMAIN:MAC"
+            yield Issue(("routers", name, "floating", address), message, remedy)
+        by_mac.setdefault(reference.mac, address)
+
+
+def _joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
+    """Check that a VM which joins the reference's network gets an IPv4 address behind the router."""
+    yield from reference_issues(subject, reference, path)
+    name, network = reference.network, subject.network(reference.network)
+    if network is None:
+        return
+    if name not in router.networks:
+        message = f"the VM is in network '{name}', which this router does not have"
+        yield Issue(path, message, f"its networks are {list_some(router.networks)}")
+    elif all(":" in subnet for subnet in network.subnets):
+        message = f"network '{name}' has no IPv4 subnet, so the VM gets no IPv4 address to translate to"
+        yield Issue(path, message, "add an IPv4 subnet to the network's 'subnets'")
 
 
 def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
     topology = subject.topology
     ends = inner_ends(topology, router, text)
-    if not ends:
+    if not ends and (reference := parse_reference(text)):
+        yield from _joining_target(subject, router, reference, path)
+    elif not ends:
         node, _, interface_name = text.partition(":")
         if subject.is_broken("nodes", node):
             return
@@ -252,8 +294,7 @@ def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator
         if (end := _endpoint_with_address(subject, router, text)) is not None:
             yield Issue(path, f"{text} is an address, not an endpoint", f"write its name: '{end}'")
             return
-        remedy = subject.suggestion(text, subject.ends, "the endpoints are")
-        yield Issue(path, f"unknown endpoint {shown(text)}", remedy)
+        yield unknown_endpoint(subject, text, path, router.networks)
     elif len(ends) > 1:
         message = f"'{text}' has {len(ends)} interfaces in networks of this router"
         yield Issue(path, message, f"name one: {' or '.join(ends)}")

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.model.topology import LEARN_LIMIT, AllowedPair
+from vswitchctl.model.topology import LEARN_LIMIT, AllowedPair, PortGroup
 from vswitchctl.topology.checks.addresses import bond_hint
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.source import Path
 
 EXEMPTIONS = ("allowed", "dhcp_server", "router")
 """Keys that permit more; without port security everything is permitted."""
+
+_WITHOUT_SECURITY = "changes nothing: 'port_security' is off, so everything is allowed"
+_EMPTY_PAIR = (
+    "a pair that allows nothing more than the interface's own MAC and addresses",
+    "give it a 'mac' of another, an 'ip', or both",
+)
 
 
 def enforceable(subject: Subject) -> Iterator[Issue]:
@@ -47,8 +53,7 @@ def exemptions(subject: Subject) -> Iterator[Issue]:
             continue
         for key in EXEMPTIONS:
             if getattr(placed.interface, key):
-                message = "changes nothing: 'port_security' is off, so everything is allowed"
-                yield Issue((*placed.path, key), message, "remove one of the two", "warning")
+                yield Issue((*placed.path, key), _WITHOUT_SECURITY, "remove one of the two", "warning")
 
 
 def allowed_pairs(subject: Subject) -> Iterator[Issue]:
@@ -66,13 +71,32 @@ def allowed_pairs(subject: Subject) -> Iterator[Issue]:
                 )
                 remedy = "choose another MAC address" + bond_hint(placed.end, owner)
                 yield Issue((*placed.path, "allowed", number, "mac"), message, remedy)
+    for name, network in subject.topology.networks.items():
+        for group_name, group in network.portgroups.items():
+            yield from _group_pairs(
+                subject, name, group, ("networks", name, "portgroups", group_name, "allowed")
+            )
+
+
+def _group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -> Iterator[Issue]:
+    """Check `allowed` of a port group by the rules for an interface."""
+    if group.allowed and not group.port_security:
+        yield Issue(path, _WITHOUT_SECURITY, "remove one of the two", "warning")
+    for number, pair in enumerate(group.allowed):
+        if pair.mac is None and pair.ip is None:
+            yield Issue((*path, number), *_EMPTY_PAIR)
+        elif pair.mac is None and not subject.topology.networks[network].subnets:
+            message = "changes nothing: in a network without subnets, a NIC may use any address with its MAC"
+            yield Issue((*path, number, "ip"), message, "give the network its 'subnets'", "warning")
+        elif owner := subject.macs.get((network, pair.mac or "")):
+            message = f"MAC address {pair.mac} is that of '{owner}' in this network: frames to it go there"
+            yield Issue((*path, number, "mac"), message, "choose another MAC address")
 
 
 def _pair(subject: Subject, placed: Placed, pair: AllowedPair, path: Path) -> Iterator[Issue]:
     own = pair.mac in (None, subject.topology.endpoint_mac(placed.end))
     if own and pair.ip is None:
-        message = "a pair that allows nothing more than the interface's own MAC and addresses"
-        yield Issue(path, message, "give it a 'mac' of another, an 'ip', or both")
+        yield Issue(path, *_EMPTY_PAIR)
     elif own and not placed.interface.ip:
         message = "changes nothing: an interface without 'ip' may use any address with its MAC"
         yield Issue((*path, "ip"), message, "give the interface its 'ip'", "warning")

@@ -25,6 +25,11 @@ def unused(subject: Subject) -> Iterator[Issue]:
                 yield _issue((*placed.path, "mac") if interface.mac else placed.path, mac, use)
         if interface.allowed:
             yield from _allowed_pairs(reserved, interface.network, interface.allowed, placed.path)
+    for name, network in topology.networks.items():
+        for group_name, group in network.portgroups.items():
+            yield from _allowed_pairs(
+                reserved, name, group.allowed, ("networks", name, "portgroups", group_name)
+            )
     for name, hops in reserved.next_hops.items():
         for hop in hops:
             if hop.mac is not None and (use := reserved.derived_use(name, hop.mac)):

@@ -1,0 +1,81 @@
+"""Checks of the names `NETWORK/DOMAIN` and `NETWORK/PORTGROUP`. The VMs themselves need not exist yet."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+
+from vswitchctl.model.members import DEFAULT_GROUP, libvirt_names
+from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.source import Path, shown
+from vswitchctl.topology.vm_references import VmName, named_ends
+
+MAX_DOMAIN_NAME = 255
+"""The longest name of a domain, as in `model.topology.DomainName`."""
+
+
+def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Issue]:
+    """Check that a VM can join the reference's network, and that a domain can have the reference's name."""
+    text, domain = f"{name.network}/{name.domain_name}", name.domain_name
+    if re.fullmatch(r"[0-9A-Fa-f.:]*[.:][0-9A-Fa-f]*/\d+", text) and not subject.network(name.network):
+        remedy = "write an endpoint or NETWORK/DOMAIN; a subnet belongs in 'addresses' or 'cidr'"
+        yield Issue(path, f"{text} is a subnet, not an endpoint", remedy)
+        return
+    is_name = 0 < len(domain) <= MAX_DOMAIN_NAME and domain.isprintable() and domain == domain.strip()
+    if not is_name or "/" in domain:
+        remedy = "write NETWORK/DOMAIN, with the domain's name as 'virsh list --all' shows it"
+        yield Issue(path, f"{shown(text)} does not name a VM", remedy)
+    elif not named_ends(subject.topology, text):
+        yield from _network_issues(subject, name.network, path)
+
+
+def stray_port(name: VmName, path: Path) -> Iterator[Issue]:
+    """Warn of a reference that seems to end in a port, although only a port forward accepts a port."""
+    domain, colon, port = name.domain_name.rpartition(":")
+    if colon and port.isdecimal():
+        message = f"{shown(name.domain_name)} is read as the name of a domain: only a port forward has a port"
+        yield Issue(
+            path, message, f"write {shown(f'{name.network}/{domain}')} if you mean that VM", "warning"
+        )
+
+
+def portgroup_issues(subject: Subject, text: str, path: Path) -> Iterator[Issue]:
+    """Check that a peer names an existing port group. Every network in libvirt has the group 'default'."""
+    name, slash, group = text.partition("/")
+    networks = subject.topology.networks
+    if not slash:
+        owners = (other for other, network in networks.items() if text in network.portgroups)
+        example = f"{text}/{DEFAULT_GROUP}" if text in networks else f"{next(owners, 'web')}/{text}"
+        remedy = f"write NETWORK/NAME, for example {shown(example)}"
+        yield Issue(path, f"{shown(text)} does not name a network and a port group", remedy)
+        return
+    yield from _network_issues(subject, name, path)
+    if name in networks and group not in (groups := {*networks[name].portgroups, DEFAULT_GROUP}):
+        remedy = subject.suggestion(group, sorted(groups), "its port groups are")
+        yield Issue(path, f"network '{name}' has no port group {shown(group)}", remedy)
+
+
+def _network_issues(subject: Subject, name: str, path: Path) -> Iterator[Issue]:
+    network = subject.network(name)
+    if network is not None and network.libvirt is None:
+        message = f"no VM can join network '{name}' by its name, because the network is not in libvirt"
+        yield Issue(path, message, f"add 'libvirt: true' to network '{name}'")
+    elif network is None:
+        in_libvirt = {known_as: own for own, known_as in libvirt_names(subject.topology).items()}
+        for issue in subject.unknown("networks", name, path):
+            remedy = f"write the name that the network has in this file: '{in_libvirt.get(name)}'"
+            yield issue._replace(remedy=remedy) if name in in_libvirt else issue
+
+
+def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collection[str]) -> Issue:
+    """Return the issue of an unknown endpoint. `networks` contains the networks that it could be in."""
+    remedy = subject.suggestion(text, subject.ends, "the endpoints are")
+    node, in_libvirt = text.partition(":")[0], libvirt_names(subject.topology)
+    if in_libvirt and node not in subject.topology.nodes:
+        network = next((name for name in in_libvirt if name in networks), next(iter(in_libvirt)))
+        example = shown(f"{network}/{node}")
+        hint = f"for a VM that joins by a network's name, write NETWORK/DOMAIN, such as {example}"
+        remedy = (
+            f"{remedy} Otherwise, {hint}" if remedy.endswith("?") else "; ".join(filter(None, (remedy, hint)))
+        )
+    return Issue(path, f"unknown endpoint {shown(text)}", remedy)

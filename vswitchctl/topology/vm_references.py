@@ -1,0 +1,181 @@
+"""References to VMs that join a network by its name: `NETWORK/DOMAIN`, and port groups as peers. Pure.
+
+A reference stays in the document as the user wrote it. `topology/members.py` gives each admitted NIC a
+`JoinedInterface`, which records the references that match the NIC. The result of a reference therefore
+depends only on the nodes of a topology, as the result of `node:interface` does. A reference that matches no
+NIC stands for no endpoint.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from vswitchctl.memo import Latest
+from vswitchctl.model.members import Member, effective
+from vswitchctl.model.policy import Peer
+from vswitchctl.model.topology import Interface, Node, Topology, Vm
+
+_NAME: Final = r"(?P<network>[^/]*)/(?P<domain>.*?)(?::(?P<mac>(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}))?"
+_REFERENCE: Final = re.compile(_NAME, re.DOTALL)
+_WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}}))?", re.DOTALL)
+
+
+class JoinedInterface(Interface):
+    """The interface of a NIC that joined by its network's name. Files and API responses never contain it.
+
+    `held_name` is the name of the NIC's domain. It is empty if another domain had that name first.
+    """
+
+    portgroup: str
+    held_name: str
+
+
+class VmName(NamedTuple):
+    """The parts of `NETWORK/DOMAIN` or `NETWORK/DOMAIN:MAC`. `mac` is empty if no NIC is selected."""
+
+    network: str
+    domain_name: str
+    mac: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class VmReference:
+    """A name of the form `NETWORK/DOMAIN` that a document uses.
+
+    `used_by` contains the paths of the entities that use the name. `member` is the first NIC of the domain
+    that holds the name, even if that NIC is refused. `rivals` contains one NIC of each other domain that has
+    the same name in the network.
+    """
+
+    name: str
+    network: str
+    domain_name: str
+    used_by: tuple[str, ...]
+    member: Member | None
+    rivals: tuple[Member, ...]
+
+
+def parse_reference(text: str) -> VmName | None:
+    """Return the parts of a reference, or None if the text is no reference. No node has '/' in its name."""
+    match = _REFERENCE.fullmatch(text) if "/" in text else None
+    return match and VmName(match["network"], match["domain"], (match["mac"] or "").lower())
+
+
+def split_reference_port(text: str) -> tuple[str, int] | None:
+    """Split 'web/web1:80' into the reference and the port, which is 0 if the text has no port."""
+    match = _WITH_PORT.fullmatch(text)
+    return match and (match["reference"], int(match["port"] or 0))
+
+
+def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[str, str], list[Member]]:
+    """Return the NICs for each network and domain name. The domain of the first NIC holds the name.
+
+    `hosts` contains the hosts of the topology. It is empty if the topology declares no hosts.
+    """
+    by_name = defaultdict[tuple[str, str], list[Member]](list)
+    for member in sorted(effective(members), key=lambda member: member.name_rank):
+        if not hosts or member.host in hosts:
+            by_name[member.network, member.domain_name].append(member)
+    return dict(by_name)
+
+
+def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmReference, ...]:
+    """Return the references of a document, each with the domains that have its name.
+
+    A reference that matches only a VM which the document declares as a node is left out.
+    """
+    users = defaultdict[tuple[str, str], dict[str, None]](dict)
+    for entity, text in _named_endpoints(document):
+        if name := parse_reference(text):
+            users[name.network, name.domain_name][entity] = None
+    by_name = claimants(members, document.hosts) if users else {}
+    references = []
+    for (network, domain_name), entities in users.items():
+        text, domains = f"{network}/{domain_name}", dict[str, Member]()
+        for member in by_name.get((network, domain_name), ()):
+            domains.setdefault(member.domain, member)
+        if domains or not named_ends(document, text):
+            holder, *rivals = domains.values() or (None,)
+            others = tuple(filter(None, rivals))
+            references.append(VmReference(text, network, domain_name, tuple(entities), holder, others))
+    return tuple(references)
+
+
+def _named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
+    """Yield each text that may be a reference, together with the path of its entity."""
+    for name, router in document.routers.items():
+        for number, text in enumerate(router.floating.values(), 1):
+            yield f"routers/{name}/floating/{number}", text
+        for number, forward in enumerate(router.forwards, 1):
+            for text, _ in filter(None, map(split_reference_port, forward.to)):
+                yield f"routers/{name}/forwards/{number}", text
+    for name, group in document.groups.items():
+        yield from ((f"groups/{name}", text) for text in group.members)
+    for name, rules in document.acls.items():
+        for number, rule in enumerate(rules, 1):
+            if rule.peer.interface is not None:
+                yield f"acls/{name}/{number}", rule.peer.interface
+
+
+class _Index(NamedTuple):
+    """The endpoints of VMs by network and domain name, and the joined endpoints by 'NETWORK/PORTGROUP'."""
+
+    by_name: Mapping[tuple[str, str], list[str]]
+    by_portgroup: Mapping[str, list[str]]
+
+
+def _build_index(nodes: Mapping[str, Node]) -> _Index:
+    by_name, by_portgroup = defaultdict[tuple[str, str], list[str]](list), defaultdict[str, list[str]](list)
+    vms = ((name, node) for name, node in nodes.items() if isinstance(node, Vm))
+    for name, node in vms:
+        for nic, interface in node.interfaces.items():
+            end, domain_name = f"{name}:{nic}", node.domain
+            if isinstance(interface, JoinedInterface):
+                by_portgroup[f"{interface.network}/{interface.portgroup}"].append(end)
+                domain_name = interface.held_name
+            if domain_name:
+                by_name[interface.network, domain_name].append(end)
+    return _Index(dict(by_name), dict(by_portgroup))
+
+
+_index: Final = Latest(_build_index)
+
+
+def named_ends(topology: Topology, text: str) -> tuple[str, ...]:
+    """Return the endpoints that a group's member or a rule's `interface` stands for.
+
+    A reference stands for the NICs of its VM in its network. Declared NICs come first, and the other NICs
+    follow in the order in which they joined. Any other text is the name of an endpoint.
+    """
+    name = parse_reference(text)
+    if name is None:
+        return (text,)
+    ends = _index(topology.nodes).by_name.get((name.network, name.domain_name), ())
+    return tuple(end for end in ends if not name.mac or topology.endpoint_mac(end) == name.mac)
+
+
+def peer_ends(topology: Topology, peer: Peer) -> tuple[str, ...]:
+    """Return the endpoints that a rule's peer stands for. A subnet or a network stands for no endpoint."""
+    if peer.portgroup is not None:
+        return tuple(_index(topology.nodes).by_portgroup.get(peer.portgroup, ()))
+    return tuple(end for text in peer_members(topology, peer) for end in named_ends(topology, text))
+
+
+def peer_members(topology: Topology, peer: Peer) -> tuple[str, ...]:
+    """Return the endpoints and references of a peer as the file has them, also those in the peer's group."""
+    if peer.interface is not None:
+        return (peer.interface,)
+    group = topology.groups.get(peer.group or "")
+    return () if group is None else group.members
+
+
+def tenant_of(topology: Topology, text: str) -> str | None:
+    """Return the tenant of an endpoint, a reference or a port group, or None if the tenant is unknown."""
+    if "/" in text:
+        network = topology.networks.get(text.partition("/")[0])
+        return None if network is None else network.tenant
+    return getattr(topology.nodes.get(text.partition(":")[0]), "tenant", None)
