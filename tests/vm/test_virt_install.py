@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import re
-import shlex
 import socket
 import struct
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -15,8 +13,8 @@ from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.traffic.frames import packet_socket
 from tests.support.vms.console import Console
-from tests.support.vms.domain import guest_files
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack
+from tests.support.vms.virt_install import virt_install
 from vswitchctl.time_scale import scaled
 
 README = Path(__file__).parents[2] / "README.md"
@@ -59,16 +57,7 @@ def lease_seconds(tap: socket.socket) -> float:
 def install(host: Hypervisor, name: str) -> Console:
     """Type the README's command, with what the tests' guest needs in place of the dots."""
     (command,) = re.findall(r"`(virt-install [^`]*) \.\.\.`", README.read_text())
-    tty, files = host.console_path(name), guest_files()
-    boot = f"kernel={files}/vmlinuz,initrd={files}/initramfs.gz,kernel_args='console=ttyS0 quiet name={name}'"
-    with ThreadPoolExecutor(1) as beside:
-        console = beside.submit(Console.when_there, tty)
-        host.run(
-            *shlex.split(command), "--connect", host.uri, "--virt-type", "qemu", "--name", name,
-            "--osinfo", "debian11", "--memory", "128", "--vcpus", "1", "--import", "--disk", "none",
-            "--boot", boot, "--graphics", "none", "--noautoconsole", "--serial", f"unix,path={tty},mode=bind",
-        )  # fmt: skip
-    return console.result()
+    return virt_install(host, command, name)
 
 
 @pytest.mark.alone

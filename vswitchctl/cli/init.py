@@ -2,40 +2,209 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
-from typing import Annotated
+from textwrap import wrap
+from typing import TYPE_CHECKING, Annotated
+from urllib.parse import urlsplit
 
 import typer
 
+from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_text
-from vswitchctl.errors import UserError
+from vswitchctl.cli.common.output import print_document, print_json, print_lines, warning_line
+from vswitchctl.cli.starter import files
+from vswitchctl.cli.starter.request import (
+    Request,
+    Template,
+    is_name,
+    parse_address,
+    parse_hosts,
+    parse_outside_address,
+)
+from vswitchctl.errors import Unreachable, VswitchctlError
 
-TEMPLATE = """\
-# VMs join the network by its name: virt-install --network network=vms ...
-name: local
-tenants: {main: {}}
-networks:
-  vms: {tenant: main, subnets: [10.1.0.0/24], gateway: 10.1.0.1, dhcp: true, libvirt: true}
-routers:
-  edge: {tenant: main, networks: [vms]}
-nodes:
-  br-local: {kind: bridge}
-"""
+if TYPE_CHECKING:
+    from vswitchctl.cli.starter.proposal import Proposal
+
+DEFAULT_FILE = Path("topology.yaml")
 
 
 def init(
-    file: Annotated[Path, typer.Argument(metavar="[FILE]", help="The file to write.")] = Path(
-        "topology.yaml"
-    ),
-    force: Annotated[bool, typer.Option("--force", help="Overwrite the file if it exists.")] = False,
+    ctx: typer.Context,
+    file: Annotated[
+        Path,
+        typer.Argument(metavar="[FILE]", readable=False, help="The file to write, or - for standard output."),
+    ] = DEFAULT_FILE,
+    template: Annotated[
+        Template,
+        typer.Option(
+            "--template",
+            "-t",
+            help="One host with NAT, a site on a VLAN trunk, or a site with an overlay.",
+        ),
+    ] = Template.NAT,
+    name: Annotated[
+        str | None,
+        typer.Option("--name", help="The topology's name. Default: the name of FILE, or 'local' or 'site'."),
+    ] = None,
+    interface: Annotated[
+        str | None,
+        typer.Option(
+            "--interface",
+            metavar="DEVICE",
+            help="The device for the uplink. Default: a free NIC, or the host's own NIC if that is safe.",
+        ),
+    ] = None,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--hosts",
+            metavar="NAME[=ADDRESS],...",
+            help="The hosts of a site, with their tunnel addresses. Default: the hosts of the cluster.",
+        ),
+    ] = None,
+    underlay: Annotated[
+        str | None,
+        typer.Option("--underlay", metavar="DEVICE", help="The device that carries an overlay's tunnels."),
+    ] = None,
+    outside_address: Annotated[
+        str | None,
+        typer.Option(
+            "--outside-address",
+            metavar="ADDRESS/PREFIX",
+            help="A free address in the outside network, which NAT uses. Default: a guess.",
+        ),
+    ] = None,
+    next_hop: Annotated[
+        str | None,
+        typer.Option(
+            "--next-hop",
+            metavar="ADDRESS",
+            help="The router of the outside network. Default: the next hop of the host's default route.",
+        ),
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite existing files.")] = False,
     json: JsonOption = False,
 ) -> None:
-    """Write a commented topology file to start from."""
-    if file.exists() and not force:
-        raise UserError(f"{file} already exists", "name another file, or add --force to overwrite it")
-    file.write_text(TEMPLATE, encoding="utf-8")
+    """Write a commented topology file to start from.
+
+    The command proposes values from this host's devices and routes. It needs neither root nor the daemon.
+    """
+    from vswitchctl.cli.starter.proposal import propose
+    from vswitchctl.cli.starter.templates import SCHEMA_FILE, render
+    from vswitchctl.drivers.netlink.host_network import read_host_network
+
+    to_stdout = str(file) == "-"
+    if not to_stdout:
+        files.check_target(file, force=force)
+    request = Request(
+        template,
+        _default_name(file, template) if name is None else name,
+        interface,
+        parse_hosts(hosts or ()),
+        underlay,
+        *parse_outside_address(outside_address),
+        parse_address("--next-hop", next_hop),
+    )
+    own_name = "" if template is Template.NAT else context.settings(ctx).host
+    proposal = propose(request, read_host_network(), own_name, _cluster_hosts(ctx, request))
+    text = render(proposal, with_schema=not to_stdout)
+    files.check_text(text)
+
+    schema = None
+    if not to_stdout:
+        files.write_file(file, text, force=force)
+        schema = file.with_name(SCHEMA_FILE)
+        if warning := files.write_schema(schema, force=force):
+            warning_line(warning)
+            schema = None
     if json:
-        print_json({"file": str(file)})
+        print_json(
+            {
+                "file": None if to_stdout else str(file),
+                "schema": None if schema is None else str(schema),
+                "name": request.name,
+                "template": template.value,
+                "checks": proposal.checks,
+                "text": text,
+            }
+        )
+    elif to_stdout:
+        print_document(text)
+        print_lines(_checks(proposal), err=True)
     else:
-        print_text(f"Wrote {file}.")
+        print_lines([*_summary(proposal, file, schema), *_checks(proposal), *_next_steps(proposal, file)])
+
+
+def _default_name(file: Path, template: Template) -> str:
+    if file.stem != DEFAULT_FILE.stem and is_name(file.stem):
+        return file.stem
+    return "local" if template is Template.NAT else "site"
+
+
+def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
+    """Return the IP address of each host that the daemon knows, unless the request needs no such proposal."""
+    from vswitchctl.cli.common.client import Client
+
+    needs_addresses = request.template is Template.OVERLAY and not all(request.hosts.values())
+    if request.template is Template.NAT or (request.hosts and not needs_addresses):
+        return {}
+    daemon = context.daemon_at(ctx)
+    try:
+        with Client(daemon) as client:
+            return {host.name: _ip_of(host.address) for host in client.hosts()}
+    except VswitchctlError as error:
+        # It is normal that no daemon runs yet.
+        if not (isinstance(error, Unreachable) and isinstance(daemon, Path)):
+            warning_line(f"cannot list the hosts of the cluster: {error.message}")
+        return {}
+
+
+def _ip_of(endpoint: str) -> str:
+    """Return the IP address in a host's ADDRESS:PORT, or an empty text if the host has a DNS name there."""
+    with suppress(ValueError):
+        address = ip_address(urlsplit(f"//{endpoint}").hostname or "")
+        if not address.is_loopback and not address.is_unspecified:
+            return str(address)
+    return ""
+
+
+def _summary(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[str]:
+    from vswitchctl.cli.starter.templates import network_names
+
+    request, uplink, outside = proposal.request, proposal.uplink, proposal.outside
+    yield f"Wrote {file} with the topology '{request.name}', from the template '{request.template}'."
+    if proposal.hosts.addresses:
+        yield f"  hosts:   {', '.join(proposal.hosts.addresses)}"
+    for name, subnet in zip(network_names(request.template), proposal.subnets, strict=True):
+        yield f"  network: {name}, {subnet}"
+    if uplink is not None and outside is not None:
+        yield f"  uplink:  {uplink.device}{', shared with the host' if uplink.shared else ''}"
+        yield f"  NAT:     {outside.address}, next hop {outside.next_hop}"
+    if schema is not None:
+        yield f"Editors complete and check the file with {schema}."
+
+
+def _checks(proposal: Proposal) -> Iterator[str]:
+    if proposal.checks:
+        yield from ("", "Check these points, which are marked CHECK in the file:")
+    for check in proposal.checks:
+        yield from wrap(check, 100, initial_indent="  - ", subsequent_indent="    ", break_on_hyphens=False)
+
+
+def _next_steps(proposal: Proposal, file: Path) -> Iterator[str]:
+    from vswitchctl.cli.starter.templates import network_names
+
+    path = files.shell_word(file)
+    yield from ("", "Then run these commands as root:")
+    yield "  vswitchctl up    # Skip this command if the daemon is already running."
+    yield f"  vswitchctl plan {path}"
+    if proposal.uplink is not None and proposal.uplink.shared:
+        yield f"  vswitchctl apply {path} --confirm 60"
+        yield f"  vswitchctl confirm {proposal.request.name}    # Otherwise the change is undone after 60 s."
+    else:
+        yield f"  vswitchctl apply {path}"
+    yield f"  virt-install --network network={network_names(proposal.request.template)[0]} ..."

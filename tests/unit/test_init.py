@@ -1,0 +1,250 @@
+"""init proposes safe values for each kind of host, and writes files that are valid without a warning."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from dataclasses import replace
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from pathlib import Path
+from typing import Any
+
+import jsonschema
+import pytest
+import yaml
+
+from tests.support.api.command_line import CommandLine
+from vswitchctl.cli.starter.proposal import propose
+from vswitchctl.cli.starter.request import Request, Template, parse_hosts
+from vswitchctl.cli.starter.templates import render
+from vswitchctl.errors import UserError
+from vswitchctl.model.host_network import HostInterface, HostNetwork, HostRoute
+from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.topology.load import load_text
+from vswitchctl.topology.notes import policy_notes
+from vswitchctl.topology.schema import json_schema_text
+
+
+def nic(name: str, *addresses: str, **facts: Any) -> HostInterface:
+    return HostInterface(name, addresses=tuple(map(IPv4Interface, addresses)), **facts)
+
+
+def host_with(*interfaces: HostInterface, routes: tuple[str, ...] = ()) -> HostNetwork:
+    """Return a host whose first device has the default route, to the first address of its subnet."""
+    first = interfaces[0]
+    default = [HostRoute(IPv4Network("0.0.0.0/0"), first.name, ip.network[1]) for ip in first.addresses]
+    others = [HostRoute(IPv4Network(route), "tun0") for route in routes]
+    return HostNetwork((nic("lo", ethernet=False), *interfaces), (*default, *others))
+
+
+ETH0 = nic("eth0", "192.168.1.20/24")
+WIFI = nic("wlan0", "192.168.1.20/24", wireless=True)
+VIRBR0 = nic("virbr0", "192.168.122.1/24", kind="bridge")
+NOT_FREE = (
+    VIRBR0,
+    nic("vnet0", kind="tun", master="virbr0"),
+    nic("tap0", kind="tun"),
+    nic("bond-member", master="bond0"),
+    nic("ours", kind="veth", owned=True),
+    nic("br-int", kind="openvswitch"),
+    nic("port", promiscuous=True),
+    nic("ipv6-only", has_ipv6=True),
+    nic("with-vlans", upper_kinds=frozenset({"vlan"})),
+    nic("with-macvtap", upper_kinds=frozenset({"macvtap"})),
+    nic("loose", kind="veth", peer="ours"),
+    nic("wlan1", wireless=True),
+    nic("bad\x1bname"),
+)
+HOSTS = {
+    "no device": HostNetwork(),
+    "static address": host_with(ETH0, *NOT_FREE),
+    "DHCP lease": host_with(replace(ETH0, leased=True)),
+    "free NIC": host_with(ETH0, *NOT_FREE, nic("eth2", state=LinkState.NO_CARRIER), nic("eth3")),
+    "free veth": host_with(nic("lan0", kind="veth")),
+    "NIC without carrier": host_with(ETH0, nic("eth1", state=LinkState.DISABLED)),
+    "Linux bridge": host_with(nic("br0", "192.168.1.20/24", kind="bridge"), nic("eth0", master="br0")),
+    "Wi-Fi": host_with(WIFI, VIRBR0),
+    "veth in virbr0": host_with(
+        WIFI, VIRBR0, nic("wan0", kind="veth", peer="wan0-br"), nic("wan0-br", kind="veth", master="virbr0")
+    ),
+    "public address": host_with(nic("eth0", "192.88.99.20/24")),
+    "tiny subnet": host_with(nic("eth0", "10.0.0.2/30")),
+}
+
+
+def written(host: HostNetwork, cluster: dict[str, str] | None = None, **options: Any) -> Topology:
+    text = render(propose(Request(**options), host, "hv1", cluster or {}), with_schema=True)
+    document = load_text(text, "yaml")
+    assert not document.findings and not policy_notes(document), text
+    return document.require()
+
+
+def uplinks(topology: Topology) -> list[tuple[str, bool]]:
+    nodes = (node for node in topology.nodes.values() if isinstance(node, Uplink))
+    return sorted({(node.interface, node.shared_with_host) for node in nodes})
+
+
+@pytest.mark.parametrize("template", Template)
+@pytest.mark.parametrize("host", HOSTS)
+def test_every_file_is_valid_and_takes_no_device_from_the_host(host: str, template: Template) -> None:
+    topology = written(HOSTS[host], template=template)
+    for device, shared in uplinks(topology):
+        interface = HOSTS[host].interface(device)
+        if interface is not None and HOSTS[host].uses(interface):
+            assert shared
+            assert not interface.leased or topology.nodes["br-local"].datapath == "netdev"
+
+
+@pytest.mark.parametrize("template", Template)
+def test_a_file_matches_the_schema_and_its_commented_forward_is_valid(template: Template) -> None:
+    text = render(propose(Request(template), HOSTS["free NIC"], "hv1", {}), with_schema=True)
+    jsonschema.validate(yaml.safe_load(text), json.loads(json_schema_text()))
+    assert load_text(text.replace("# forwards:", "forwards:"), "yaml").require().routers["edge"].forwards
+
+
+@pytest.mark.parametrize(
+    ("host", "uplink", "datapath", "address", "next_hop"),
+    [
+        ("static address", ("eth0", True), "auto", "192.168.1.250", "192.168.1.1"),
+        ("DHCP lease", ("eth0", True), "netdev", "192.168.1.250", "192.168.1.1"),
+        ("Linux bridge", ("br0", True), "netdev", "192.168.1.250", "192.168.1.1"),
+        ("NIC without carrier", ("eth0", True), "auto", "192.168.1.250", "192.168.1.1"),
+        ("free NIC", ("eth3", False), "auto", "192.168.1.250", "192.168.1.1"),
+        ("free veth", ("lan0", False), "auto", "198.51.100.10", "198.51.100.1"),
+        ("veth in virbr0", ("wan0", False), "auto", "192.168.122.250", "192.168.122.1"),
+    ],
+)
+def test_the_proposal_for_one_host(
+    host: str, uplink: tuple[str, bool], datapath: str, address: str, next_hop: str
+) -> None:
+    topology = written(HOSTS[host])
+    assert uplinks(topology) == [uplink]
+    assert topology.nodes["br-local"].datapath == datapath
+    assert topology.networks["outside"].gateway == (address,)
+    assert topology.routers["edge"].routes[0].via == next_hop
+    assert any(address in check for check in propose(Request(), HOSTS[host], "", {}).checks)
+
+
+@pytest.mark.parametrize(
+    ("host", "reason"),
+    [
+        ("no device", "no free NIC"),
+        ("Wi-Fi", "wlan0 is a Wi-Fi device"),
+        ("public address", "no private IPv4 address"),
+        ("tiny subnet", "no private IPv4 address"),
+    ],
+)
+def test_without_a_safe_choice_the_file_has_no_uplink(host: str, reason: str) -> None:
+    assert uplinks(written(HOSTS[host])) == []
+    (check,) = propose(Request(), HOSTS[host], "", {}).checks
+    assert reason in check and "--outside-address" in check
+
+
+def test_a_guess_avoids_known_addresses() -> None:
+    host = replace(host_with(nic("eth0", "10.0.0.250/24")), neighbours=frozenset({IPv4Address("10.0.0.249")}))
+    assert written(host).networks["outside"].gateway == ("10.0.0.248",)
+
+
+@pytest.mark.parametrize(
+    ("routes", "subnet"),
+    [((), "10.2.0.0/24"), (("10.0.0.0/8",), "172.16.0.0/24"), (("0.0.0.0/1",), "10.2.0.0/24")],
+)
+def test_the_inside_subnet_avoids_the_hosts_subnets(routes: tuple[str, ...], subnet: str) -> None:
+    host = host_with(nic("eth0", "10.1.7.7/16"), routes=routes)
+    assert written(host).networks["vms"].subnets == (subnet,)
+
+
+def test_a_site_has_the_hosts_of_the_cluster_or_marked_examples() -> None:
+    host = HOSTS["static address"]
+    assert list(written(host, template=Template.TRUNK).hosts) == ["hv1", "example-2", "example-3"]
+    assert "examples: example-2, example-3" in propose(Request(Template.TRUNK), host, "hv1", {}).checks[0]
+    site = written(host, {"hv1": "", "kvm2": "192.168.1.21", "kvm3": ""}, template=Template.OVERLAY)
+    addresses = {name: entry.address for name, entry in site.hosts.items()}
+    assert addresses == {"hv1": "192.168.1.20/24", "kvm2": "192.168.1.21/24", "kvm3": "198.51.100.1/24"}
+
+
+@pytest.mark.parametrize("name", ["on", "null", "n", "1e3", "0100", "1.10", "2024-01-31", "all", "a" * 63])
+@pytest.mark.parametrize("template", Template)
+def test_a_name_stays_text(name: str, template: Template) -> None:
+    hosts = {} if template is Template.NAT else parse_hosts([f"{name},other"])
+    topology = written(HOSTS["free NIC"], template=template, name=name, hosts=hosts)
+    assert (topology.name, list(topology.hosts)) == (name, list(hosts))
+
+
+@pytest.mark.parametrize("device", ["no", "10", "a#b", "[x]", "*a", 'a"b\\', "{a,b}", "né0"])
+def test_the_name_of_a_device_stays_text(device: str) -> None:
+    assert uplinks(written(host_with(ETH0, nic(device)))) == [(device, False)]
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"interface": "vnet0"}, "is a port of virbr0"),
+        ({"interface": "lo"}, "is not an Ethernet device"),
+        ({"outside_address": IPv4Address("192.168.1.20")}, "is the address of this host"),
+        ({"outside_address": IPv4Address("192.168.1.1")}, "is the address of the next hop"),
+        ({"next_hop": IPv4Address("10.9.9.1")}, "the subnet of 10.9.9.1 is unknown"),
+    ],
+)
+def test_a_harmful_option_is_refused(options: dict[str, Any], message: str) -> None:
+    with pytest.raises(UserError, match=message):
+        written(HOSTS["static address"], **options)
+
+
+@pytest.fixture
+def cli(tmp_path: Path) -> CommandLine:
+    """Return a command line without a daemon."""
+    return CommandLine(tmp_path / "api.sock", tmp_path)
+
+
+def test_init_writes_the_file_and_its_schema_and_overwrites_neither(cli: CommandLine) -> None:
+    file, schema = cli.directory / "topology.yaml", cli.directory / "topology.schema.json"
+    result = cli.run("init")
+    assert (result.code, result.err) == (0, "") and "vswitchctl apply topology.yaml" in result.out
+    assert file.read_text().startswith("# yaml-language-server: $schema=./topology.schema.json\n")
+    assert schema.read_text() == json_schema_text()
+    assert cli.run("validate", "--strict", "topology.yaml").code == 0
+    file.write_text("mine")
+    schema.write_text("mine")
+    result = cli.run("init")
+    assert result.code == 1 and "--force" in result.err
+    assert "topology.schema.json was kept" in cli.run("init", "other.yaml").err
+    assert file.read_text() == schema.read_text() == "mine"
+    assert cli.run("init", "--force").code == 0
+    assert "name: local" in file.read_text() and schema.read_text() == json_schema_text()
+
+
+def test_a_dash_prints_the_file_and_writes_nothing(cli: CommandLine) -> None:
+    result = cli.run("init", "-", "--template", "overlay", "--hosts", "a=fd00::1/64,b=fd00::2/64")
+    assert load_text(result.out, "yaml").require().hosts["b"].address == "fd00::2/64"
+    assert list(cli.directory.iterdir()) == []
+
+
+def test_the_next_commands_quote_the_path(cli: CommandLine) -> None:
+    (cli.directory / "-my $site").mkdir()
+    output = cli.run("init", "--", "-my $site/a b.yml").out
+    (command,) = (shlex.split(line) for line in output.splitlines() if "vswitchctl plan" in line)
+    assert cli.run("validate", *command[2:]).code == 0
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("trunk", "write --template trunk"),
+        ("site.json", "site.yaml"),
+        ("missing/site.yaml", "there is no directory missing"),
+        ("--name 'a: b'", "is not a valid name"),
+        ("--interface 'a b'", "is not a valid name of a network device"),
+        ("--hosts a,b", "--template trunk"),
+        ("-t trunk --hosts a,a", "is listed twice"),
+        ("-t overlay --hosts a=10.0.0.1,b=10.0.0.1", "is the address of host 'a' already"),
+        ("--outside-address 10.0.0.5/33", "is not a prefix length"),
+        ("--interface x0 --outside-address 10.0.0.255/24", "would give an invalid file"),
+        ("--interface x0 --outside-address 10.0.0.5/24 --next-hop 10.0.1.1", "is not in the outside subnet"),
+    ],
+)
+def test_bad_input_writes_nothing(cli: CommandLine, arguments: str, message: str) -> None:
+    result = cli.run("init", *shlex.split(arguments))
+    assert result.code == 1 and message in result.err, result.err
+    assert list(cli.directory.iterdir()) == []

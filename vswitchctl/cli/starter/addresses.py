@@ -1,0 +1,163 @@
+"""Choose the addresses of the outside network, and subnets that the host does not use. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from itertools import chain, islice
+from typing import Final
+
+from vswitchctl.cli.starter.request import Request
+from vswitchctl.errors import UserError
+from vswitchctl.model.host_network import HostNetwork
+
+PRIVATE_RANGES: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
+"""RFC 1918."""
+
+EXAMPLE_SUBNETS: Final = tuple(map(IPv4Network, ("198.51.100.0/24", "203.0.113.0/24", "192.0.2.0/24")))
+"""RFC 5737 reserves these subnets for documentation."""
+
+MIN_ROUTE_PREFIX: Final = 8
+"""A shorter route, such as the 0.0.0.0/1 of a VPN, acts as a default route and reserves no addresses."""
+
+TOP_ADDRESSES: Final = 5
+"""The number of addresses at the top of a subnet that are not proposed, because routers often have them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outside:
+    """The router's address in the outside network and its next hop, with what the user must check."""
+
+    address: IPv4Interface
+    next_hop: IPv4Address
+    subnet_check: str = ""
+    address_check: str = ""
+    next_hop_check: str = ""
+
+
+def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outside | None:
+    """Return the outside addresses, or None if no address can be proposed. Raises UserError.
+
+    `lan_device` is the device whose subnet is used if the options name no subnet.
+    """
+    subnet = _requested_subnet(request, host) or _subnet_of(lan_device, host)
+    if subnet is None:
+        return None
+    next_hop, next_hop_check = request.next_hop or _known_next_hop(subnet, host), ""
+    if next_hop is None:
+        next_hop = next(address for address in subnet.hosts() if address != request.outside_address)
+        next_hop_check = f"{next_hop} is a guess. Check that it is the router of {subnet}."
+    address, address_check = request.outside_address, ""
+    if address is None:
+        address = _guess_address(subnet, next_hop, host)
+        if address is None:
+            return None
+        address_check = (
+            f"{address} is a guess, and another system may be using it. Before you apply the file, check "
+            f"that the address is free and that no DHCP server of {subnet} gives it out."
+        )
+    _check_addresses(subnet, address, next_hop, host)
+    return Outside(IPv4Interface((address, subnet.prefixlen)), next_hop, "", address_check, next_hop_check)
+
+
+def example_outside(host: HostNetwork) -> Outside:
+    """Return addresses from a documentation subnet, which the user must replace."""
+    subnet = example_subnet(host)
+    return Outside(
+        IPv4Interface((subnet[10], subnet.prefixlen)),
+        subnet[1],
+        f"{subnet} is an example. Change the subnet, the router's address {subnet[10]} and the next hop "
+        f"{subnet[1]} to your site's values. Until then, the VMs do not reach the outside.",
+    )
+
+
+def example_subnet(host: HostNetwork, taken: Sequence[IPv4Network] = ()) -> IPv4Network:
+    """Return a documentation subnet, and prefer one that neither the host nor the file uses."""
+    return next(_unused(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
+
+
+def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) -> list[IPv4Network]:
+    """Return private /24 subnets that overlap neither `taken` nor the host's subnets and routes."""
+    candidates = chain(
+        (IPv4Network(f"10.{number}.0.0/24") for number in range(1, 256)),
+        *(private.subnets(new_prefix=24) for private in PRIVATE_RANGES[1:]),
+        IPv4Network("100.64.0.0/16").subnets(new_prefix=24),  # RFC 6598, if a VPN routes all private ranges
+    )
+    subnets = list(islice(_unused(candidates, [*taken, *_host_subnets(host)]), count))
+    if len(subnets) < count:
+        raise UserError(
+            "cannot choose a subnet for the VMs, because the host's routes cover all private addresses",
+            "run init on another host, and then edit the subnets in the file",
+        )
+    return subnets
+
+
+def _unused(candidates: Iterable[IPv4Network], taken: Sequence[IPv4Network]) -> Iterator[IPv4Network]:
+    return (subnet for subnet in candidates if not any(map(subnet.overlaps, taken)))
+
+
+def _host_subnets(host: HostNetwork) -> list[IPv4Network]:
+    routed = [route.destination for route in host.routes if route.destination.prefixlen >= MIN_ROUTE_PREFIX]
+    return [*(address.network for address in host.addresses), *routed]
+
+
+def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None:
+    if request.outside_address is not None and request.outside_prefix is not None:
+        return IPv4Interface((request.outside_address, request.outside_prefix)).network
+    address = request.outside_address or request.next_hop
+    if address is None:
+        return None
+    subnet = next((own.network for own in host.addresses if address in own.network), None)
+    if subnet is None or subnet.prefixlen == 32:
+        raise UserError(
+            f"the subnet of {address} is unknown, because this host has no address in it",
+            "give the router's address with its prefix length, like --outside-address 192.0.2.10/24",
+        )
+    return subnet
+
+
+def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
+    """Return a subnet of the device, and prefer the subnet that has a router."""
+    interface = host.interface(device)
+    subnets = [address.network for address in interface.addresses] if interface is not None else []
+    subnets.sort(key=lambda subnet: _router_in(subnet, host) is None)
+    return next((subnet for subnet in subnets if subnet.prefixlen < 31), None)
+
+
+def _router_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
+    next_hops = (route.next_hop for route in host.default_routes)
+    return next((next_hop for next_hop in next_hops if next_hop is not None and next_hop in subnet), None)
+
+
+def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
+    """Return the host's router in the subnet. The host itself routes for a bridge such as virbr0."""
+    bridges = (interface for interface in host.interfaces if interface.kind == "bridge")
+    own_addresses = (address.ip for bridge in bridges for address in bridge.addresses if address.ip in subnet)
+    return _router_in(subnet, host) or next(own_addresses, None)
+
+
+def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork) -> IPv4Address | None:
+    """Return a high address that the host has not seen. A public address is never guessed."""
+    if not any(map(subnet.subnet_of, (*PRIVATE_RANGES, *EXAMPLE_SUBNETS))):
+        return None
+    used = {next_hop, *host.neighbours, *(address.ip for address in host.addresses)}
+    used.update(route.next_hop for route in host.routes if route.next_hop is not None)
+    candidates = (subnet[number] for number in range(subnet.num_addresses - 1 - TOP_ADDRESSES, 0, -1))
+    return next((address for address in candidates if address not in used), None)
+
+
+def _check_addresses(
+    subnet: IPv4Network, address: IPv4Address, next_hop: IPv4Address, host: HostNetwork
+) -> None:
+    if next_hop not in subnet:
+        raise UserError(
+            f"--next-hop: {next_hop} is not in the outside subnet {subnet}",
+            "name a router in that subnet, or correct --outside-address",
+        )
+    if address == next_hop or address in (own.ip for own in host.addresses):
+        owner = "the next hop" if address == next_hop else "this host"
+        raise UserError(
+            f"--outside-address: {address} is the address of {owner}",
+            f"the router needs its own address, so name a free address of {subnet}",
+        )

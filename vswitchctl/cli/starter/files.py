@@ -1,0 +1,66 @@
+"""Check and write the topology file, and write the JSON Schema beside it."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+from vswitchctl.cli.starter.request import Template
+from vswitchctl.errors import UserError
+
+
+def check_target(file: Path, *, force: bool) -> None:
+    """Refuse a file that must not be written, or that other commands would not read as YAML."""
+    if file.is_dir():
+        raise UserError(f"{file} is a directory", f"name a file in it, such as {file / 'topology.yaml'}")
+    if file.suffix.lower() not in (".yaml", ".yml"):
+        remedy = f"name a file such as {file.with_suffix('.yaml')}"
+        if str(file) in tuple(Template):
+            remedy = f"to choose the template, write --template {file}"
+        raise UserError(f"init writes YAML, but the name {file} does not end in .yaml or .yml", remedy)
+    if not file.parent.is_dir():
+        raise UserError(f"cannot write {file}: there is no directory {file.parent}", "create it first")
+    if not force and (file.exists() or file.is_symlink()):
+        raise UserError(f"{file} already exists", "name another file, or add --force to overwrite it")
+
+
+def check_text(text: str) -> None:
+    """Refuse options that would result in an invalid file."""
+    from vswitchctl.topology.load import load_text
+
+    for finding in load_text(text, "yaml").findings[:1]:
+        raise UserError(
+            f"these options would give an invalid file: {finding.path}: {finding.message}", finding.remedy
+        )
+
+
+def write_file(file: Path, text: str, *, force: bool) -> None:
+    try:
+        with file.open("w" if force else "x", encoding="utf-8") as stream:
+            stream.write(text)
+    except OSError as error:
+        raise UserError(
+            f"cannot write {file}: {error.strerror}", "name a file in another directory, or - to print it"
+        ) from error
+
+
+def write_schema(file: Path, *, force: bool) -> str:
+    """Write the JSON Schema, and return a warning if the file does not have the current schema afterwards."""
+    from vswitchctl.topology.schema import json_schema_text
+
+    text = json_schema_text()
+    try:
+        if not (file.is_file() and file.read_bytes() == text.encode()):
+            with file.open("w" if force else "x", encoding="utf-8") as stream:
+                stream.write(text)
+    except FileExistsError:
+        command = f"vswitchctl schema > {shell_word(file)}"
+        return f"{file} was kept, but it is not the schema of this version. To update it, run: {command}"
+    except OSError as error:
+        return f"cannot write {file}: {error.strerror}. Editors will not complete the topology file."
+    return ""
+
+
+def shell_word(file: Path) -> str:
+    """Return a path as one shell word that no command takes for an option."""
+    return shlex.quote(f"./{file}" if str(file).startswith("-") else str(file))

@@ -1,0 +1,76 @@
+"""Choose the hosts of a site, and their tunnel addresses. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Interface, IPv4Network, ip_interface
+from typing import Final
+
+from vswitchctl.cli.starter.addresses import example_subnet
+from vswitchctl.cli.starter.request import Request, Template, is_name
+from vswitchctl.errors import UserError
+from vswitchctl.model.host_network import HostNetwork
+
+EXAMPLE_HOSTS: Final = ("example-1", "example-2", "example-3")
+
+
+@dataclass(frozen=True, slots=True)
+class SiteHosts:
+    """The tunnel address of each host, which is empty without an overlay, and what the user must check."""
+
+    addresses: Mapping[str, str]
+    check: str = ""
+
+
+def choose_hosts(
+    request: Request,
+    host: HostNetwork,
+    own_name: str,
+    cluster: Mapping[str, str],
+    taken: Sequence[IPv4Network],
+) -> SiteHosts:
+    """Return the requested hosts, else the cluster's hosts, else this host and two examples.
+
+    `cluster` has the address of each host that the daemon knows. Example addresses avoid the subnets in
+    `taken`. Raises UserError.
+    """
+    names, checks = list(request.hosts or filter(is_name, cluster)), []
+    if not request.hosts and len(names) < 2:
+        names = names or list(filter(is_name, [own_name]))
+        examples = [name for name in EXAMPLE_HOSTS if name not in names][len(names) - 3 :]
+        names += examples
+        checks.append(
+            f"No cluster was found, so these hosts are examples: {', '.join(examples)}. Replace them with "
+            "the names that 'vswitchctl show hosts' prints after you have formed the cluster."
+        )
+    if request.template is not Template.OVERLAY:
+        return SiteHosts(dict.fromkeys(names, ""), " ".join(checks))
+    known = {own_name: _own_address(request, host), **{name: ip for name, ip in cluster.items() if ip}}
+    addresses = {name: request.hosts.get(name) or known.get(name, "") for name in names}
+    if proposed := [name for name in names if addresses[name] and not request.hosts.get(name)]:
+        checks.append(f"Check that the tunnels should use the proposed address of {', '.join(proposed)}.")
+    if unknown := [name for name in names if not addresses[name]]:
+        subnet = example_subnet(host, taken)
+        if len(unknown) > subnet.num_addresses - 2:
+            raise UserError("--hosts: too many hosts have no address", "write each host as NAME=ADDRESS")
+        addresses.update({name: f"{ip}/24" for name, ip in zip(unknown, subnet.hosts(), strict=False)})
+        checks.append(f"Replace the example address of {', '.join(unknown)}.")
+    addresses = {name: _with_prefix(address, host) for name, address in addresses.items()}
+    return SiteHosts(addresses, " ".join(checks))
+
+
+def _own_address(request: Request, host: HostNetwork) -> str:
+    """Return the host's address on the underlay device, which by default has the default route."""
+    devices = [request.underlay] if request.underlay else [route.device for route in host.default_routes]
+    interfaces = filter(None, map(host.interface, devices))
+    return next((str(address) for interface in interfaces for address in interface.addresses), "")
+
+
+def _with_prefix(address: str, host: HostNetwork) -> str:
+    """Add the prefix length to an address that has none, if the address is in a subnet of this host."""
+    if "/" in address:
+        return address
+    ip = ip_interface(address).ip
+    subnet = next((own.network for own in host.addresses if ip in own.network), None)
+    return address if subnet is None else str(IPv4Interface((str(ip), subnet.prefixlen)))

@@ -1,0 +1,123 @@
+"""Combine the options and the host's configuration into the values of a template. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from ipaddress import IPv4Network, ip_network
+from itertools import count
+from typing import Final
+
+from vswitchctl.cli.starter.addresses import Outside, choose_outside, example_outside, inside_subnets
+from vswitchctl.cli.starter.hosts import SiteHosts, choose_hosts
+from vswitchctl.cli.starter.request import Request, Template
+from vswitchctl.cli.starter.uplinks import UplinkChoice, choose_uplink, obstacle
+from vswitchctl.errors import UserError
+from vswitchctl.model.device_names import device_name
+from vswitchctl.model.host_network import HostNetwork
+from vswitchctl.model.kernel_limits import IFNAME_MAX
+
+PLACEHOLDER_UPLINK: Final = UplinkChoice(
+    "CHANGE-ME",
+    check="This host has no device that is safe to use for the trunk. Replace CHANGE-ME with the name of the "
+    "device that is connected to the trunk.",
+)
+
+VLANS_CHECK: Final = "The VLAN IDs are examples. Use the VLANs that your switch carries on the trunk."
+
+ADD_UPLINK: Final = (
+    "To connect the VMs to the outside, run init again with --force, --interface DEVICE and "
+    "--outside-address ADDRESS/PREFIX. The device should be a free NIC, and the address must be free in its "
+    "LAN. 'How to write a first file' in the manual (docs/start.md) shows what to do without such a NIC."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """The values of a template. A proposal has either both an uplink and outside addresses, or neither."""
+
+    request: Request
+    subnets: tuple[IPv4Network, ...]
+    uplink: UplinkChoice | None
+    outside: Outside | None
+    hosts: SiteHosts
+    bridge: str
+    no_uplink_check: str = ""
+
+    @property
+    def checks(self) -> list[str]:
+        """Return everything that the user must check."""
+        checks = [self.hosts.check, self.no_uplink_check]
+        if self.uplink is not None and self.outside is not None:
+            outside = self.outside
+            checks += [self.uplink.check, outside.subnet_check, outside.address_check, outside.next_hop_check]
+        if self.request.template is Template.TRUNK:
+            checks.append(VLANS_CHECK)
+        return list(filter(None, checks))
+
+
+def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping[str, str]) -> Proposal:
+    """Fill in the values that the request leaves open. Raises UserError."""
+    uplink = choose_uplink(request, host)
+    if uplink is None and request.template is Template.TRUNK:
+        uplink = PLACEHOLDER_UPLINK
+    outside = None if uplink is None else _outside(request, host, uplink)
+    no_uplink_check = ""
+    if outside is None:
+        reason = _why_no_uplink(request, host, uplink)
+        if request.interface or request.outside_address or request.next_hop:
+            option = "--interface DEVICE" if uplink is None else "--outside-address ADDRESS/PREFIX"
+            raise UserError(f"cannot connect the VMs to the outside, because {reason}", f"add {option}")
+        uplink, no_uplink_check = None, f"The VMs do not reach the outside, because {reason}. {ADD_UPLINK}"
+    taken = [] if outside is None else [outside.address.network]
+    hosts = SiteHosts({})
+    if request.template is not Template.NAT:
+        hosts = choose_hosts(request, host, own_name, cluster, taken)
+        underlays = (ip_network(address, strict=False) for address in hosts.addresses.values() if address)
+        taken += [subnet for subnet in underlays if isinstance(subnet, IPv4Network)]
+        if uplink is not None and uplink is not PLACEHOLDER_UPLINK and request.interface is None:
+            check = f"{uplink.check} Check that the device is named {uplink.device} on every host."
+            uplink = replace(uplink, check=check.strip())
+    subnets = inside_subnets(1 if request.template is Template.NAT else 2, host, taken)
+    bridge = _bridge_name(request.name, host)
+    return Proposal(request, tuple(subnets), uplink, outside, hosts, bridge, no_uplink_check)
+
+
+def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
+    if request.outside_address is not None or request.next_hop is not None:
+        return choose_outside(request, host, "")
+    if request.template is Template.TRUNK:  # The host's untagged subnet says nothing about a VLAN.
+        return example_outside(host)
+    if uplink.lan_device:
+        return choose_outside(request, host, uplink.lan_device)
+    for route in host.default_routes[:1]:
+        if (outside := choose_outside(request, host, route.device)) is not None:
+            check = (
+                f"The subnet {outside.address.network} and the next hop {outside.next_hop} are copied from "
+                f"{route.device}. Change them if {uplink.device} is connected to another network."
+            )
+            return replace(outside, subnet_check=check)
+    return example_outside(host)
+
+
+def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | None) -> str:
+    if uplink is not None:
+        return f"no private IPv4 address can be proposed for the network of {uplink.device}"
+    reason = "this host has no free NIC with a carrier"
+    if request.template is Template.OVERLAY:
+        return reason
+    for route in host.default_routes[:1]:
+        if (interface := host.interface(route.device)) is not None:
+            return f"{reason}, and {interface.name} {obstacle(interface, host)}"
+    return f"{reason} and no IPv4 default route"
+
+
+def _bridge_name(topology: str, host: HostNetwork) -> str:
+    """Return a name that fits a device and that no NIC or Linux bridge of the host has."""
+    # The device of an Open vSwitch bridge does not count, because an earlier apply may have created it.
+    used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
+    name = f"br-{topology}"
+    if len(name) <= IFNAME_MAX and name not in used:
+        return name
+    names = (device_name(topology, name, str(number)) for number in count())
+    return next(name for name in names if name not in used)

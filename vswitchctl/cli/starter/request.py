@@ -1,0 +1,119 @@
+"""The options of `init`, parsed and checked."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from ipaddress import IPv4Address, ip_interface
+
+from vswitchctl.errors import UserError
+from vswitchctl.model.kernel_limits import IFNAME_MAX
+
+NAME_RULE = (
+    "use at most 63 letters, digits, underscores, dots and hyphens, and begin with a letter or a digit"
+)
+
+
+class Template(StrEnum):
+    NAT = "nat"
+    TRUNK = "trunk"
+    OVERLAY = "overlay"
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What the user asked for. `init` proposes every value that is missing here."""
+
+    template: Template = Template.NAT
+    name: str = "local"
+    interface: str | None = None
+    hosts: Mapping[str, str] = field(default_factory=dict)
+    """The tunnel address of each host, or an empty text if the user gave none."""
+    underlay: str | None = None
+    outside_address: IPv4Address | None = None
+    outside_prefix: int | None = None
+    next_hop: IPv4Address | None = None
+
+    def __post_init__(self) -> None:
+        if not is_name(self.name):
+            raise UserError(f"--name: '{self.name}' is not a valid name", NAME_RULE)
+        for option, device in (("--interface", self.interface), ("--underlay", self.underlay)):
+            if device is not None and not is_device_name(device):
+                raise UserError(
+                    f"{option}: '{device}' is not a valid name of a network device",
+                    f"a name has 1 to {IFNAME_MAX} bytes and no space, slash or colon; 'ip link' lists them",
+                )
+        if self.hosts and self.template is Template.NAT:
+            raise UserError(
+                "--hosts does not apply to the template 'nat', which is for one host",
+                "add --template trunk or --template overlay",
+            )
+        if (self.underlay or any(self.hosts.values())) and self.template is not Template.OVERLAY:
+            raise UserError(
+                f"the template '{self.template}' has no tunnels, so it needs no underlay or host addresses",
+                "remove them, or use --template overlay",
+            )
+
+
+def is_name(text: str) -> bool:
+    """Check whether a text can be the name of a topology or a host."""
+    from pydantic import TypeAdapter, ValidationError
+
+    from vswitchctl.model.topology import Name
+
+    try:
+        TypeAdapter(Name).validate_python(text)
+    except ValidationError:
+        return False
+    return True
+
+
+def is_device_name(text: str) -> bool:
+    """Check whether a text is printable and Linux accepts it (dev_valid_name in net/core/dev.c)."""
+    allowed = text.isprintable() and text not in (".", "..") and not re.search(r"[\s/:]", text)
+    return allowed and 0 < len(text.encode()) <= IFNAME_MAX
+
+
+def parse_hosts(values: Sequence[str]) -> dict[str, str]:
+    """Parse the values of --hosts, each of which is a list of NAME or NAME=ADDRESS with commas."""
+    hosts: dict[str, str] = {}
+    for entry in (entry.strip() for value in values for entry in value.split(",")):
+        name, equals, address = entry.partition("=")
+        if not is_name(name):
+            raise UserError(f"--hosts: '{name}' is not a valid host name", NAME_RULE)
+        if name in hosts:
+            raise UserError(f"--hosts: '{name}' is listed twice", "list each host once")
+        try:
+            if equals:
+                ip_interface(address)
+        except ValueError as error:
+            raise UserError(
+                f"--hosts: '{address}' is not an IP address", f"write it like {name}=192.0.2.1/24"
+            ) from error
+        hosts[name] = address
+    return hosts
+
+
+def parse_outside_address(text: str | None) -> tuple[IPv4Address | None, int | None]:
+    """Return the address and the prefix length in the value of --outside-address."""
+    if text is None:
+        return None, None
+    address, slash, prefix = text.partition("/")
+    if slash and not (prefix.isascii() and prefix.isdecimal() and len(prefix) < 3 and 0 < int(prefix) < 32):
+        raise UserError(
+            f"--outside-address: '{prefix}' is not a prefix length from 1 to 31",
+            "write the address like 192.0.2.10/24",
+        )
+    return parse_address("--outside-address", address), int(prefix) if slash else None
+
+
+def parse_address(option: str, text: str | None) -> IPv4Address | None:
+    try:
+        return None if text is None else IPv4Address(text)
+    except ValueError as error:
+        raise UserError(
+            f"{option}: '{text}' is not an IPv4 address",
+            "write it like 192.0.2.10; NAT translates only IPv4 addresses",
+        ) from error

@@ -1,0 +1,188 @@
+"""Render a proposal as a commented topology file. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from textwrap import wrap
+from typing import Final
+
+import yaml
+
+from vswitchctl.cli.starter.proposal import VLANS_CHECK, Proposal
+from vswitchctl.cli.starter.request import Template
+
+SCHEMA_FILE: Final = "topology.schema.json"
+
+COMMENT_WIDTH: Final = 100
+
+TITLES: Final = {
+    Template.NAT: "one host with NAT",
+    Template.TRUNK: "a site on a VLAN trunk",
+    Template.OVERLAY: "a site with an overlay",
+}
+
+NAT_ACLS: Final = """\
+# An ACL denies everything that its rules do not allow. Replies need no rule.
+acls:
+  vms:
+    - {direction: in, action: allow, from: {network: vms}}
+    - {direction: in, action: allow, protocol: tcp, ports: [22]}
+    - {direction: out, action: allow}"""
+
+SITE_ACLS: Final = """\
+# An ACL denies everything that its rules do not allow. Replies need no rule.
+acls:
+  web:
+    - {direction: in, action: allow, protocol: tcp, ports: [22, 80, 443]}
+    - {direction: in, action: allow, protocol: icmp}
+    - {direction: out, action: allow}
+  db:
+    - {direction: in, action: allow, protocol: tcp, ports: [22, 5432], from: {network: web}}
+    - {direction: in, action: allow, protocol: icmp}
+    - {direction: out, action: allow}"""
+
+
+def network_names(template: Template) -> tuple[str, ...]:
+    """Return the names of the networks that VMs can join."""
+    return ("vms",) if template is Template.NAT else ("web", "db")
+
+
+def render(proposal: Proposal, *, with_schema: bool) -> str:
+    """Return the text of the file. `with_schema` says that the JSON Schema is in the same directory."""
+    sections = (
+        _header(proposal, with_schema),
+        _hosts(proposal),
+        _networks(proposal),
+        _router(proposal),
+        _single_host_nodes(proposal) if proposal.request.template is Template.NAT else _site_nodes(proposal),
+        [NAT_ACLS if proposal.request.template is Template.NAT else SITE_ACLS],
+    )
+    return "\n\n".join(filter(None, map("\n".join, sections))) + "\n"
+
+
+def _quote(text: str) -> str:
+    """Return a text as a YAML scalar that cannot be read as a number, a boolean or a collection."""
+    plain = re.fullmatch(r"[A-Za-z][A-Za-z0-9_.-]+", text) and yaml.safe_load(text) == text
+    return text if plain else json.dumps(text, ensure_ascii=False)
+
+
+def _comment(text: str, indent: int = 0) -> list[str]:
+    prefix = f"{' ' * indent}# "
+    lines = wrap(text, COMMENT_WIDTH - len(prefix), break_long_words=False, break_on_hyphens=False)
+    return [prefix + line for line in lines]
+
+
+def _check(text: str, indent: int = 0) -> list[str]:
+    return _comment(f"CHECK: {text}", indent) if text else []
+
+
+def _header(proposal: Proposal, with_schema: bool) -> Iterator[str]:
+    template = proposal.request.template
+    if with_schema:
+        yield f"# yaml-language-server: $schema=./{SCHEMA_FILE}"
+        yield "#"
+    yield f"# This file describes {TITLES[template]}. Review every comment that begins with CHECK."
+    yield "# VMs need no entry here. A VM joins a network by its name:"
+    yield "#"
+    yield f"#   virt-install --network network={network_names(template)[0]} ..."
+    yield ""
+    yield f"name: {_quote(proposal.request.name)}"
+    yield ""
+    yield "# The only tenant owns everything in this file."
+    yield "tenants: {main: {}}"
+
+
+def _hosts(proposal: Proposal) -> Iterator[str]:
+    request, addresses = proposal.request, proposal.hosts.addresses
+    if request.template is Template.TRUNK:
+        yield "# To add a host to the site, add its name to this list."
+        yield from _check(proposal.hosts.check)
+        yield f"hosts: [{', '.join(map(_quote, addresses))}]"
+    elif request.template is Template.OVERLAY:
+        yield from _comment(
+            "The tunnels end at these addresses. A host without the openvswitch kernel module also needs "
+            "'underlay: DEVICE', which names the device that has the address."
+        )
+        yield from _check(proposal.hosts.check)
+        yield "hosts:"
+        underlay = f", underlay: {_quote(request.underlay)}" if request.underlay else ""
+        for name, address in addresses.items():
+            yield f"  {_quote(name)}: {{address: {_quote(address) if ':' in address else address}{underlay}}}"
+
+
+def _networks(proposal: Proposal) -> Iterator[str]:
+    yield "networks:"
+    for position, name in enumerate(network_names(proposal.request.template)):
+        subnet = proposal.subnets[position]
+        settings = {
+            f"subnets: [{subnet}]": "",
+            f"gateway: {subnet[1]}": "",
+            "dhcp: true": "VMs get their address, gateway and DNS by DHCP.",
+            "libvirt: true": "libvirt gets a network with the same name.",
+            f"portgroups: {{default: {{acls: {name}}}}}": "This ACL applies to every VM that joins.",
+        }
+        yield f"  {name}:"
+        for setting, comment in settings.items():
+            yield f"    {setting:<38}# {comment}" if comment and position == 0 else f"    {setting}"
+    if (outside := proposal.outside) is not None:
+        yield "  # This is the physical network. Its 'gateway' is the address that our router has in it."
+        yield "  outside:"
+        yield from _check(outside.subnet_check, 4)
+        yield f"    subnets: [{outside.address.network}]"
+        yield from _check(outside.address_check, 4)
+        yield f"    gateway: {outside.address.ip}"
+
+
+def _router(proposal: Proposal) -> Iterator[str]:
+    networks = network_names(proposal.request.template)
+    yield "routers:"
+    yield "  edge:"
+    yield f"    networks: [{', '.join(networks)}]"
+    if (outside := proposal.outside) is None:
+        yield from _check(proposal.no_uplink_check, 4)
+        return
+    yield "    outside: outside"
+    yield "    # The VMs share this address outside. If you change the outside gateway, change it here too."
+    yield f"    nat: {outside.address.ip}"
+    yield from _check(outside.next_hop_check, 4)
+    yield f"    routes: [{{to: default, via: {outside.next_hop}}}]"
+    yield "    # The next line would forward port 2222 of that address to the SSH port of the VM named vm1."
+    yield f'    # forwards: [{{port: 2222, to: "{networks[0]}/vm1:22"}}]'
+
+
+def _uplink(proposal: Proposal, name: str, kind: str, *settings: str) -> Iterator[str]:
+    """Yield the node for the uplink's device, if the proposal has one."""
+    if (uplink := proposal.uplink) is None:
+        return
+    yield f"  {name}:"
+    yield f"    kind: {kind}"
+    yield from _check(uplink.check, 4)
+    yield f"    interface: {_quote(uplink.device)}"
+    if uplink.shared:
+        yield "    shared_with_host: true"
+    yield from (f"    {setting}" for setting in settings)
+
+
+def _single_host_nodes(proposal: Proposal) -> Iterator[str]:
+    yield "nodes:"
+    yield "  # The VMs are connected to this Open vSwitch bridge."
+    if proposal.uplink is not None and proposal.uplink.userspace:
+        yield "  # Keep 'datapath: netdev' while the host uses the uplink's device too."
+        yield f"  {proposal.bridge}: {{kind: bridge, datapath: netdev}}"
+    else:
+        yield f"  {proposal.bridge}: {{kind: bridge}}"
+    yield from _uplink(proposal, "wan", "uplink", "network: outside", f"bridge: {proposal.bridge}")
+
+
+def _site_nodes(proposal: Proposal) -> Iterator[str]:
+    yield "# 'hosts: all' gives every host a bridge, and links that bridge to the node."
+    yield "nodes:"
+    if proposal.request.template is Template.TRUNK:
+        vlans = (*_check(VLANS_CHECK), "trunk: {outside: 100, web: 101, db: 102}")
+        yield from _uplink(proposal, "rack", "lan", *vlans, "hosts: all")
+    else:
+        yield "  # VXLAN tunnels carry the networks between the hosts."
+        yield "  fabric: {kind: overlay, hosts: all}"
+        yield from _uplink(proposal, "wan", "lan", "network: outside", "hosts: all")

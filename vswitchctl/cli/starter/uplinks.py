@@ -1,0 +1,143 @@
+"""Choose the device for the uplink, without taking a device away from the host. Pure.
+
+The kernel datapath takes over an uplink's device, so `shared_with_host` moves the host's addresses to another
+device. A DHCP client does not follow them, and the host would lose its address when the lease expires. The
+userspace datapath only copies frames, so it is the safe choice for such a device.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from vswitchctl.cli.starter.request import Request, Template, is_device_name
+from vswitchctl.errors import UserError
+from vswitchctl.model.host_device import host_port
+from vswitchctl.model.host_network import HostInterface, HostNetwork
+from vswitchctl.model.link_state import LinkState
+
+UPLINK_KINDS: Final = frozenset({"", "bond", "team", "vlan", "veth", "dsa", "bridge"})
+"""The kinds of devices that lead to a LAN and can send from any MAC address. A physical NIC has no kind."""
+
+
+@dataclass(frozen=True, slots=True)
+class UplinkChoice:
+    """The device for the uplink."""
+
+    device: str
+    shared: bool = False
+    """Whether the host uses the device too."""
+    userspace: bool = False
+    """Whether the host's addresses must stay on the device, which requires the userspace datapath."""
+    lan_device: str = ""
+    """The device on which the host has its own address in the uplink's LAN, if that is known."""
+    check: str = ""
+    """What the user must check about the device."""
+
+
+def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
+    """Return the requested device or the best safe device, if there is one. Raises UserError."""
+    if request.interface is not None:
+        return _requested(request.interface, request.template, host)
+    usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
+    free = [interface for interface in usable if _is_free(interface, request.template, host)]
+    # A veth pair in a Linux bridge was made for this purpose. Otherwise a bond or a NIC is more likely.
+    free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
+    if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
+        return _choice(free[0], request.template, host, proposed=True)
+    if request.template is Template.OVERLAY:  # The host's own device carries the tunnels.
+        return None
+    for route in host.default_routes:
+        interface = host.interface(route.device)
+        if interface in usable and (request.template is Template.NAT or _can_share_trunk(interface)):
+            return _choice(interface, request.template, host, proposed=True)
+    return None
+
+
+def obstacle(interface: HostInterface, host: HostNetwork) -> str:
+    """Return the reason why a device should not be proposed, or an empty text."""
+    if reason := _unusable(interface, host):
+        return reason
+    if interface.promiscuous and interface.kind != "bridge":
+        return "is in promiscuous mode, so another switch or topology may be using it"
+    return ""
+
+
+def _unusable(interface: HostInterface, host: HostNetwork) -> str:
+    has_ports = any(port.master == interface.name for port in host.interfaces)
+    reasons = (
+        (not is_device_name(interface.name), "has a name that a topology file cannot contain"),
+        (interface.owned, "belongs to vswitchctl"),
+        (not interface.ethernet, "is not an Ethernet device"),
+        (interface.wireless, "is a Wi-Fi device, which cannot send from other MAC addresses"),
+        (interface.master, f"is a port of {interface.master}"),
+        (interface.kind not in UPLINK_KINDS, f"is a device of the kind '{interface.kind}'"),
+        (interface.kind == "bridge" and not has_ports, "is a Linux bridge without ports"),
+        (interface.upper_kinds - {"vlan"}, "carries a macvlan, macvtap or ipvlan device"),
+    )
+    return next((reason for applies, reason in reasons if applies), "")
+
+
+def _is_free(interface: HostInterface, template: Template, host: HostNetwork) -> bool:
+    if host.uses(interface) or interface.upper_kinds or interface.kind == "bridge":
+        return False
+    if interface.kind == "vlan" and template is Template.TRUNK:
+        return False
+    return not interface.peer or bool(_bridge_behind(interface, host))
+
+
+def _can_share_trunk(interface: HostInterface) -> bool:
+    return not interface.leased and not interface.upper_kinds and interface.kind not in ("bridge", "vlan")
+
+
+def _bridge_behind(interface: HostInterface, host: HostNetwork) -> str:
+    """Return the Linux bridge that has the other end of a veth pair as a port, or an empty text."""
+    peer = host.interface(interface.peer)
+    bridge = host.interface(peer.master) if peer is not None else None
+    return bridge.name if bridge is not None and bridge.kind == "bridge" and not bridge.owned else ""
+
+
+def _requested(name: str, template: Template, host: HostNetwork) -> UplinkChoice:
+    interface = host.interface(name)
+    if interface is None:
+        return UplinkChoice(name, check=f"This host has no device named {name}. Check the name.")
+    if reason := _unusable(interface, host):
+        raise UserError(
+            f"--interface: {name} cannot be an uplink, because it {reason}",
+            "name another device, or omit --interface to get a proposal",
+        )
+    if interface.kind == "bridge" and template is not Template.NAT:
+        raise UserError(
+            f"--interface: {name} is a Linux bridge, which the template '{template}' cannot use",
+            "name a NIC or a bond that is not in a bridge",
+        )
+    return _choice(interface, template, host, proposed=False)
+
+
+def _choice(
+    interface: HostInterface, template: Template, host: HostNetwork, *, proposed: bool
+) -> UplinkChoice:
+    name = interface.name
+    if not host.uses(interface) and interface.kind != "bridge":
+        bridge = _bridge_behind(interface, host)
+        checks = []
+        if proposed and not bridge:
+            checks.append(f"The host does not use {name}. Check that it is connected to the right network.")
+        if interface.state is not LinkState.UP:
+            checks.append(f"{name} is down or has no carrier.")
+        return UplinkChoice(name, lan_device=bridge, check=" ".join(checks))
+    userspace = template is Template.NAT and (interface.leased or interface.kind == "bridge")
+    if userspace:
+        check = (
+            f"The host uses {name} too. To leave the host's addresses untouched, the bridge uses the "
+            "userspace datapath, which is slower. Use a separate NIC for production."
+        )
+    else:
+        check = (
+            f"The host uses {name} too. On the kernel datapath, its addresses and routes move to "
+            f"{host_port(name)}. Name that device in the host's firewall rules, and destroy the topology "
+            "before you run 'vswitchctl down'."
+        )
+        if interface.leased:
+            check += f" Move the DHCP client to {host_port(name)}, or the host will lose its address."
+    return UplinkChoice(name, shared=True, userspace=userspace, lan_device=name, check=check)

@@ -1,0 +1,100 @@
+"""Read the host's devices, IPv4 routes and neighbours. Unlike a `Channel`, this needs no privileges."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from pathlib import Path
+from typing import Any, Final
+
+from pyroute2 import IPRoute, NetlinkError
+from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_PERMANENT
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
+
+from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, RT_TABLE_MAIN
+from vswitchctl.drivers.netlink.uses import ON_TOP
+from vswitchctl.model.host_network import HostInterface, HostNetwork, HostRoute
+from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state import parse_alias
+
+ARPHRD_ETHER: Final = 1
+"""linux/if_arp.h."""
+
+RT_TABLE_LOCAL: Final = 255
+"""linux/rtnetlink.h."""
+
+
+def read_host_network() -> HostNetwork:
+    """Return the configuration of this process's network namespace. Raises OSError."""
+    try:
+        with IPRoute() as netlink:
+            links = list(netlink.get_links())
+            addresses = [row for row in netlink.get_addr() if row["scope"] == RT_SCOPE_UNIVERSE]
+            routes = list(netlink.get_routes(family=socket.AF_INET))
+            neighbours = list(netlink.get_neighbours(family=socket.AF_INET))
+    except NetlinkError as error:
+        raise OSError(error.code, "cannot read the host's network devices") from error
+    names = {link["index"]: _text(link.get("IFLA_IFNAME")) for link in links}
+    routes.sort(key=lambda route: (route["table"] != RT_TABLE_MAIN, route.get("RTA_PRIORITY") or 0))
+    return HostNetwork(
+        interfaces=tuple(_interface(link, links, addresses, names) for link in links),
+        routes=tuple(path for route in routes for path in _paths(route, names)),
+        neighbours=frozenset(IPv4Address(row.get("NDA_DST")) for row in neighbours if row.get("NDA_LLADDR")),
+    )
+
+
+def _text(value: str | bytes | None) -> str:
+    """Return an attribute as text. pyroute2 returns bytes if the attribute is not UTF-8."""
+    return value.decode(errors="surrogateescape") if isinstance(value, bytes) else value or ""
+
+
+def _kind(link: Any) -> str:
+    return _text(link.get(("IFLA_LINKINFO", "IFLA_INFO_KIND")))
+
+
+def _linked_index(link: Any) -> int | None:
+    """Return the index of a device's veth peer or lower device, if that is in the same namespace."""
+    return link.get("IFLA_LINK") if link.get("IFLA_LINK_NETNSID") is None else None
+
+
+def _state(flags: int) -> LinkState:
+    if not flags & IFF_UP:
+        return LinkState.DISABLED
+    return LinkState.UP if flags & IFF_LOWER_UP else LinkState.NO_CARRIER
+
+
+def _interface(
+    link: Any, links: Sequence[Any], addresses: Sequence[Any], names: Mapping[int | None, str]
+) -> HostInterface:
+    index, kind = link["index"], _kind(link)
+    own_addresses = [address for address in addresses if address["index"] == index]
+    return HostInterface(
+        name=names[index],
+        kind=kind,
+        state=_state(link["flags"]),
+        ethernet=link["ifi_type"] == ARPHRD_ETHER,
+        wireless=Path("/sys/class/net", names[index], "phy80211").exists(),
+        owned=parse_alias(_text(link.get("IFLA_IFALIAS"))) is not None,
+        promiscuous=bool(link.get("IFLA_PROMISCUITY")),
+        master=names.get(link.get("IFLA_MASTER"), ""),
+        peer=names.get(_linked_index(link), "") if kind == "veth" else "",
+        upper_kinds=ON_TOP & {_kind(upper) for upper in links if _linked_index(upper) == index},
+        addresses=tuple(
+            IPv4Interface((address.get("IFA_LOCAL"), address["prefixlen"]))
+            for address in own_addresses
+            if address["family"] == socket.AF_INET
+        ),
+        has_ipv6=any(address["family"] == socket.AF_INET6 for address in own_addresses),
+        leased=any(not address["flags"] & IFA_F_PERMANENT for address in own_addresses),
+    )
+
+
+def _paths(route: Any, names: Mapping[int | None, str]) -> Iterator[HostRoute]:
+    """Yield a route once for each of its next hops."""
+    if route["table"] == RT_TABLE_LOCAL:
+        return
+    destination = IPv4Network((route.get("RTA_DST") or 0, route["dst_len"]))
+    hops = [(hop["oif"], hop.get("RTA_GATEWAY")) for hop in route.get("RTA_MULTIPATH") or ()]
+    for index, gateway in hops or [(route.get("RTA_OIF"), route.get("RTA_GATEWAY"))]:
+        yield HostRoute(destination, names.get(index, ""), IPv4Address(gateway) if gateway else None)

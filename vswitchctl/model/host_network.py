@@ -1,0 +1,69 @@
+"""The host's own network configuration, from which `init` proposes an uplink and addresses. No I/O."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+
+from vswitchctl.model.link_state import LinkState
+
+
+@dataclass(frozen=True, slots=True)
+class HostInterface:
+    """A network device of the host."""
+
+    name: str
+    kind: str = ""
+    """The kind as `ip -d link` shows it, such as 'veth' or 'bond'. A physical NIC has no kind."""
+    state: LinkState = LinkState.UP
+    ethernet: bool = True
+    wireless: bool = False
+    owned: bool = False
+    """Whether vswitchctl created the device."""
+    promiscuous: bool = False
+    """Whether a program receives all frames, as Open vSwitch does on a port of its userspace datapath."""
+    master: str = ""
+    peer: str = ""
+    """The other end of a veth pair, if that end is in the host's network namespace."""
+    upper_kinds: frozenset[str] = frozenset()
+    """The kinds of the devices on top of this device, such as 'vlan' and 'macvtap'."""
+    addresses: tuple[IPv4Interface, ...] = ()
+    has_ipv6: bool = False
+    """Whether the device has a global IPv6 address."""
+    leased: bool = False
+    """Whether an address of the device expires, as addresses from DHCP and SLAAC do."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostRoute:
+    """An IPv4 route. The device is empty if the route has none, as a blackhole route does."""
+
+    destination: IPv4Network
+    device: str
+    next_hop: IPv4Address | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class HostNetwork:
+    """The devices, routes and neighbours of a host. The preferred routes come first."""
+
+    interfaces: tuple[HostInterface, ...] = ()
+    routes: tuple[HostRoute, ...] = ()
+    neighbours: frozenset[IPv4Address] = frozenset()
+    """The addresses in the host's ARP cache."""
+
+    def interface(self, name: str) -> HostInterface | None:
+        return next((interface for interface in self.interfaces if interface.name == name), None)
+
+    @property
+    def addresses(self) -> tuple[IPv4Interface, ...]:
+        return tuple(address for interface in self.interfaces for address in interface.addresses)
+
+    @property
+    def default_routes(self) -> tuple[HostRoute, ...]:
+        return tuple(route for route in self.routes if route.destination.prefixlen == 0 and route.device)
+
+    def uses(self, interface: HostInterface) -> bool:
+        """Check whether the host has an address or a route on the device."""
+        routed = any(route.device == interface.name for route in self.routes)
+        return bool(interface.addresses) or interface.has_ipv6 or routed
