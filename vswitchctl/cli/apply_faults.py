@@ -30,5 +30,5 @@ def print_faults(client: Client, topology: str) -> None:
     lines = [f"warning: '{topology}' is in sync, but not everything works:"]
     lines += [f"  {reason}" for reason in reasons[:MAX_FAULTS]]
     if len(reasons) > MAX_FAULTS:
-        lines.append(f"  and {len(reasons) - MAX_FAULTS} more")
+        lines.append(f"  and {len(reasons) - MAX_FAULTS} more; vswitchctl status --json lists all")
     print_lines([*lines, "Show the remedies: vswitchctl status"], err=True)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from vswitchctl.cli.plan_text import counted, first_lines
+
 if TYPE_CHECKING:
     from vswitchctl.model.views import ImpactLine, ImpactView
 
@@ -14,12 +16,10 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
     for line in view.lines:
         yield from _line(line)
     for mark, ways in (("+", view.outside_gained), ("-", view.outside_lost)):
-        for way in ways[:MOST_WAYS]:
-            yield f"  {mark} {way.text}"
-        if len(ways) > MOST_WAYS:
-            yield f"  {mark} and {len(ways) - MOST_WAYS} ways more between endpoints and outside"
+        for text in first_lines([way.text for way in ways], MOST_WAYS, "NAT path"):
+            yield f"  {mark} {text}"
     if view.more:
-        yield f"  and {view.more} lines more"
+        yield f"  and {counted(view.more, 'more line')}; --verbose lists all under 'Impact on traffic'"
     if view.ending:
         yield f"  of {view.ending} of those lost both ends stay: their open connections end"
     if view.replugged:
@@ -57,4 +57,4 @@ MOST_WAYS = 20
 
 def _several(names: Sequence[str]) -> str:
     more = len(names) - MOST_NAMES
-    return ", ".join(names[:MOST_NAMES]) + (f" and {more} more" if more > 0 else "")
+    return ", ".join(names[:MOST_NAMES]) + (f" and {more} more (--json lists all)" if more > 0 else "")

@@ -89,6 +89,13 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
+def first_lines(lines: Sequence[str], limit: int, noun: str) -> list[str]:
+    """Return at most `limit` lines, and then a line that says how many are omitted and how to see them."""
+    if len(lines) <= limit:
+        return list(lines)
+    return [*lines[:limit], f"{_more(len(lines) - limit, noun)}; --json lists all"]
+
+
 _HINT: Final = "--verbose lists all"
 
 

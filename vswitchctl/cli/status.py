@@ -10,6 +10,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_lines, status_text
+from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.errors import Unreachable
 
 if TYPE_CHECKING:
@@ -92,19 +93,18 @@ def _print_problem(problem: ProblemView) -> None:
     place += [f"{problem.topology}/{problem.entity}"] * bool(problem.entity)
     place += [problem.source] if problem.source else []
     lines = [f"  Where:  {'; '.join(place)}"] if place else []
-    lines += [f"  Also:   {consequence}" for consequence in problem.consequences[:MAX_LISTED]]
-    if len(problem.consequences) > MAX_LISTED:
-        lines.append(f"          and {len(problem.consequences) - MAX_LISTED} more")
+    lines += [f"  Also:   {line}" for line in first_lines(problem.consequences, MAX_LISTED, "consequence")]
     print_lines([*lines, *([f"  Remedy: {problem.remedy}"] if problem.remedy else []), ""])
 
 
 def _some(names: tuple[str, ...]) -> str:
     omitted = len(names) - MAX_LISTED
-    return ", ".join(names[:MAX_LISTED]) + (f" and {omitted} more" if omitted > 0 else "")
+    return ", ".join(names[:MAX_LISTED]) + (f" and {omitted} more (--json lists all)" if omitted > 0 else "")
 
 
 def _closing_lines(view: StatusView) -> Iterator[str]:
-    for reason in list(dict.fromkeys(part.reason for part in view.unchecked))[:MAX_LISTED]:
+    reasons = list(dict.fromkeys(part.reason for part in view.unchecked))
+    for reason in first_lines(reasons, MAX_LISTED, "reason"):
         yield f"Not checked: {reason}"
     if view.warnings:
         yield f"'vswitchctl doctor' has {view.warnings} warning{'s' * (view.warnings != 1)}."

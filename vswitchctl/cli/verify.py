@@ -43,6 +43,7 @@ def verify(
     It exits with 1 if the flows or the file's `expect` differ from the topology, if a protection is missing,
     if a fault blocks a pair that should be reachable, or if another host cannot be asked.
     """
+    from vswitchctl.cli.plan_text import first_lines
     from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view
     from vswitchctl.model.verify import VerifyRequest
 
@@ -58,18 +59,17 @@ def verify(
         print_view(view)
     if view.status != "in-sync":
         warning_line(f"{view.topology} is {view.status}: differences may be under way")
-    for one in view.differences[:MOST_DIFFERENCES]:
-        error_line(difference_line(one))
-    if len(view.differences) > MOST_DIFFERENCES:
-        error_line(f"and {len(view.differences) - MOST_DIFFERENCES} differences more; --json has them all")
-    for line in mirror_lines:
+    protection_lines = [
+        f"{protection.entity} on host '{protection.host}': {protection.reason}. {protection.remedy}"
+        for protection in view.protections.failed
+    ]
+    for line in (
+        *first_lines(list(map(difference_line, view.differences)), MOST_DIFFERENCES, "difference"),
+        *mirror_lines,
+        *first_lines(list(map(blocked_line, view.blocked)), MOST_DIFFERENCES, "fault"),
+        *first_lines(protection_lines, MOST_DIFFERENCES, "faulty protection"),
+    ):
         error_line(line)
-    for blocked in view.blocked[:MOST_DIFFERENCES]:
-        error_line(blocked_line(blocked))
-    for protection in view.protections.failed[:MOST_DIFFERENCES]:
-        error_line(
-            f"{protection.entity} on host '{protection.host}': {protection.reason}. {protection.remedy}"
-        )
     if not view.holds:
         raise typer.Exit(1)
 

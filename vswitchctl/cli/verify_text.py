@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.cli.common.output import print_table, print_text
+from vswitchctl.cli.plan_text import first_lines
+from vswitchctl.verification.assumptions import MAX_NAMES
 from vswitchctl.verification.expected_matrix import Why
 
 if TYPE_CHECKING:
@@ -50,12 +52,15 @@ def print_view(view: VerifyView) -> None:
         print_text(line)
     for line in view.proof.unproven:
         print_text(f"not proven: {line}")
-    for fault in view.other_faults[:MOST_LINES]:
-        print_text(f"warning: {fault.reason}. This fault blocks none of the verified pairs.")
+    _print_lines(
+        f"warning: {fault.reason}. This fault blocks none of the verified pairs."
+        for fault in view.other_faults
+    )
     for address in view.unresolved:
         print_text(f"note: {address} is not resolved yet")
     for assumption in view.assumptions:
-        print_text(f"assumed: {assumption.text}")
+        hint = " --json lists all of them." if len(assumption.entities) > MAX_NAMES else ""
+        print_text(f"assumed: {assumption.text}{hint}")
     if view.protections.checked:
         print_text(protections_line(view.protections))
     print_text(f"{view.topology}: {summary(view)}")
@@ -161,11 +166,8 @@ def _names(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
 
 
 def _print_lines(lines: Iterable[str]) -> None:
-    found = list(lines)
-    for line in found[:MOST_LINES]:
+    for line in first_lines(list(lines), MOST_LINES, "line"):
         print_text(line)
-    if len(found) > MOST_LINES:
-        print_text(f"and {len(found) - MOST_LINES} lines more: --json has them all")
 
 
 def difference_line(one: DifferenceView) -> str:
@@ -180,7 +182,7 @@ def blocked_line(blocked: BlockedView) -> str:
     """Return the line that names a fault, the pairs that it blocks, and its remedy."""
     count = len(blocked.pairs)
     pairs = ", ".join(f"{source} → {to}" for source, to in blocked.pairs[:MAX_NAMED_PAIRS])
-    more = f" and {count - MAX_NAMED_PAIRS} more" if count > MAX_NAMED_PAIRS else ""
+    more = f" and {count - MAX_NAMED_PAIRS} more (--json lists all)" if count > MAX_NAMED_PAIRS else ""
     fault = blocked.fault
     return f"{fault.reason}. This blocks {_pairs(count)}: {pairs}{more}. {fault.remedy}".rstrip()
 

@@ -255,7 +255,7 @@ class _Proof:
         lines = [f"{count} packets: {reason}" for reason, count in sorted(self._unproven.items())]
         omitted = len(lines) - SHOWN_UNPROVEN
         if omitted > 0:
-            lines = [*lines[:SHOWN_UNPROVEN], f"and {omitted} reasons more"]
+            lines = [*lines[:SHOWN_UNPROVEN], f"and {omitted} more reasons; narrow down --from to see them"]
         return ProofView(
             asked=self._asked,
             of=sample.of,
