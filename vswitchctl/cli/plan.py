@@ -21,6 +21,7 @@ from vswitchctl.cli.plan_text import (
     change_lines,
     counted,
     traffic_lines,
+    unmatched_lines,
 )
 from vswitchctl.cli.plan_warnings import new_warnings
 from vswitchctl.control_characters import escape_line
@@ -147,6 +148,8 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
+    # A daemon of an older release does not send this field.
+    yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
 

@@ -11,7 +11,13 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from vswitchctl.model.plan_views import AddressChange, DeclaredChange, FieldChange, TrafficChange
+    from vswitchctl.model.plan_views import (
+        AddressChange,
+        DeclaredChange,
+        FieldChange,
+        TrafficChange,
+        UnmatchedName,
+    )
 
 Line = list[tuple[str, str]]
 """A line is a list of text fragments, each with its style."""
@@ -76,6 +82,17 @@ def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> 
             yield [(f"  {word:6} ", style), (_traffic_text(change), "")]
         if not verbose and len(chosen) > MAX_LINES:
             yield [(f"  {word:6} ", style), (f"{_more(len(chosen) - MAX_LINES, 'line')}; {_HINT}", "")]
+
+
+def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:
+    """Yield a note for each name that matches no VM yet. Names that may be misspelt come first."""
+    ordered = sorted(names, key=lambda name: name.suggestion is None)
+    for name in ordered if verbose else ordered[:MAX_LINES]:
+        places = ", ".join(dict.fromkeys(use.source or use.entity for use in name.used_by))
+        suggestion = f"; did you mean '{name.suggestion}'?" if name.suggestion else ""
+        yield [("note: ", "cyan"), (f"{name.name} matches no VM yet ({places}){suggestion}", "")]
+    if not verbose and len(names) > MAX_LINES:
+        yield [("note: ", "cyan"), (f"{_more(len(names) - MAX_LINES, 'name')} without a VM; {_HINT}", "")]
 
 
 def action_counts(actions: Iterable[str]) -> str:

@@ -58,6 +58,21 @@ class TrafficChange(View):
     nat_address: str = Field("", description="the endpoint's outside address, if the traffic is translated")
 
 
+class NameUse(View):
+    """A place where a topology uses the name of a VM."""
+
+    entity: str = Field(description="e.g. 'groups/clients', or 'routers/edge/floating/1' for a floating IP")
+    source: str | None = Field(None, description="'file:line', if it is known")
+
+
+class UnmatchedName(View):
+    """A name of the form `NETWORK/DOMAIN` that matches no VM yet. It takes effect when such a VM joins."""
+
+    name: str = Field(description="e.g. 'web/web1'")
+    used_by: tuple[NameUse, ...]
+    suggestion: str | None = Field(None, description="the name of an existing VM that may be meant instead")
+
+
 class DeclaredPlan(View):
     """The difference between the stored topology and the new one, and its consequences."""
 
@@ -65,4 +80,7 @@ class DeclaredPlan(View):
     addresses: tuple[AddressChange, ...] = Field((), description="includes VMs that joined a network by name")
     traffic: tuple[TrafficChange, ...] | None = Field(
         (), description="null if the topology is too large to compute this without `impact=true`"
+    )
+    unmatched_vms: tuple[UnmatchedName, ...] = Field(
+        (), description="the names that match no VM yet; they are listed even if nothing changes"
     )

@@ -11,7 +11,7 @@ from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE, Forwa
 from vswitchctl.model.topology import Interface, Router, Topology
 from vswitchctl.model.views import OutsideView
 from vswitchctl.topology.acl_verdicts import Rulings
-from vswitchctl.topology.nat import forward_address, target
+from vswitchctl.topology.nat import floating_target, forward_address, target
 from vswitchctl.topology.routing import is_routed
 from vswitchctl.topology.traffic import ICMP, NUMBERS, Traffic
 
@@ -105,8 +105,8 @@ class _Ways:
 def _sources(topology: Topology, router: Router) -> Iterator[tuple[str, Range, int]]:
     """(endpoint, the address that it has outside, rule) of all with one."""
     floating = {}
-    for number, (address, text) in enumerate(router.floating.items(), 1):
-        found = target(topology, router, text)
+    for number, address in enumerate(router.floating, 1):
+        found = floating_target(topology, router, address)
         if found is not None:
             floating[found.end] = pool_range(address), FLOATING_RULE + number
     for end, interface in topology.endpoints().items():

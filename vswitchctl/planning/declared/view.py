@@ -8,6 +8,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.planning.declared.addresses import address_changes
 from vswitchctl.planning.declared.difference import Declaration, declared_changes
 from vswitchctl.planning.declared.traffic import traffic_changes
+from vswitchctl.planning.declared.unmatched_names import unmatched_names
 
 
 def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = False) -> DeclaredPlan:
@@ -16,13 +17,15 @@ def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = Fals
     If `impact` is set, the affected traffic is computed however large the topology is.
     """
     changes = declared_changes(_declaration(old), _declaration(new))
+    unmatched = () if new is None else tuple(unmatched_names(new))
     if all(change.cosmetic for change in changes):
-        return DeclaredPlan(changes=changes)
+        return DeclaredPlan(changes=changes, unmatched_vms=unmatched)
     before, after = (Topology(name="none") if side is None else side.topology for side in (old, new))
     return DeclaredPlan(
         changes=changes,
         addresses=tuple(address_changes(before, after)),
         traffic=traffic_changes(before, after, bounded=not impact),
+        unmatched_vms=unmatched,
     )
 
 
