@@ -34,6 +34,7 @@ LABELS: Final = {
     "dhcp": "DHCP services",
     "address-range": "Address ranges",
     "vm-interface": "VM interfaces",
+    "vm-name": "VM names",
 }
 
 

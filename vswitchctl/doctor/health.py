@@ -21,6 +21,7 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "dhcp": ("daemon", "DHCP and DNS"),
     "address-range": ("daemon", "address ranges"),
     "vm-interface": ("libvirt", "interfaces of VMs"),
+    "vm-name": ("libvirt", "names of VMs"),
 }
 """The area and the name of the check for each kind. Doctor has more detailed checks for the other kinds."""
 

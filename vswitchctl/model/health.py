@@ -50,6 +50,7 @@ PartKind = Literal[
     "dhcp",
     "address-range",
     "vm-interface",
+    "vm-name",
 ]
 
 

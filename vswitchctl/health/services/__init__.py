@@ -1,4 +1,4 @@
-"""Observe libvirt, DHCP services, address ranges and the interfaces of VMs."""
+"""Observe libvirt, DHCP services, address ranges and the interfaces and names of VMs."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from vswitchctl.health.services.address_ranges import RangeObserver
 from vswitchctl.health.services.dhcp import observe_dhcp
 from vswitchctl.health.services.libvirt import observe_libvirt
 from vswitchctl.health.services.vm_interfaces import InterfaceObserver
+from vswitchctl.health.services.vm_names import NameObserver
 
 
 def observers(sources: HealthSources) -> list[Observer]:
@@ -18,4 +19,5 @@ def observers(sources: HealthSources) -> list[Observer]:
         Observer(("dhcp",), partial(observe_dhcp, sources.loop)),
         Observer(("address-range",), RangeObserver().observe),
         Observer(("vm-interface",), InterfaceObserver(sources.loop).observe),
+        Observer(("vm-name",), NameObserver().observe),
     ]

@@ -1,0 +1,80 @@
+"""Observe whether each name of the form `NETWORK/DOMAIN` in a topology stands for exactly one VM.
+
+Every host knows all VMs of a topology. To count each name once, only the host that it concerns reports it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.health.observer import HostSnapshot
+from vswitchctl.health.services.topology_cache import TopologyCache
+from vswitchctl.model.health import Health, HealthView
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.members import Member
+from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.vm_references import VmReference, vm_references
+
+
+class NameObserver:
+    """Derives the health of the names from the topologies alone."""
+
+    def __init__(self) -> None:
+        self._cache = TopologyCache(lambda stored, host: list(judge_names(stored, host)))
+
+    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+        return self._cache.items(snapshot)
+
+
+def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
+    """Yield the health of the names that `host` reports.
+
+    The host of a later domain reports a clash, because the first domain's host may have failed.
+    """
+    topology = stored.topology.name
+    for reference in vm_references(stored.declared, stored.members):
+        holder = reference.member
+        # The network is the entity, so that only the network's tenant can read the view.
+        view = partial(
+            HealthView,
+            kind="vm-name",
+            name=reference.name,
+            topology=topology,
+            entity=f"networks/{reference.network}",
+            source=stored.sources.get(reference.used_by[0]),
+        )
+        if holder is None:
+            if host == min(stored.hosts, default=host):
+                yield view(health=Health.INACTIVE, reason=f"the name {reference.name} matches no VM yet")
+        elif not reference.rivals:
+            if host == holder.host:
+                yield view(health=Health.OK)
+        elif any(rival.host == host for rival in reference.rivals):
+            yield view(
+                health=Health.DEGRADED,
+                reason=_clash_reason(reference, holder),
+                remedy=_clash_remedy(reference, holder),
+                cause=f"vm-name:{topology}/{reference.name}",
+            )
+
+
+def _clash_reason(reference: VmReference, holder: Member) -> str:
+    rivals = list_some([_domain_text(rival) for rival in reference.rivals])
+    return (
+        f"{len(reference.rivals) + 1} domains have the name {reference.name}. The name stays with "
+        f"{_domain_text(holder)}, which had it first, and does not apply to {rivals}"
+    )
+
+
+def _clash_remedy(reference: VmReference, holder: Member) -> str:
+    rival = reference.rivals[0]
+    return (
+        f"Shut down the later domain and rename it on host {rival.host}: virsh domrename "
+        f"{rival.domain} NEW_NAME. If the later domain replaces the first domain, rename or "
+        f"undefine the first domain on host {holder.host} instead."
+    )
+
+
+def _domain_text(member: Member) -> str:
+    return f"domain {member.domain} on host {member.host}"
