@@ -1,0 +1,59 @@
+"""plan, verify and trace on a host where the file names a VM as NETWORK/DOMAIN. The VMs do not boot."""
+
+from __future__ import annotations
+
+from tests.support.daemon.stack import until
+from tests.support.samples.named_vms import NAMED, edited_text
+from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
+
+WEB1, APP1 = "52:54:00:aa:00:01", "52:54:00:aa:00:02"
+
+
+def connect_site_router(host: Hypervisor) -> None:
+    commands = (
+        "ip netns add router",
+        "ip link add wan0 type veth peer name eth0 netns router",
+        "ip link set wan0 up",
+        "ip -n router address add 198.51.100.1/24 dev eth0",
+        "ip -n router link set eth0 up",
+    )
+    host.run("sh", "-ec", "\n".join(commands))
+
+
+def start_paused(host: Hypervisor, stack: HypervisorStack, name: str, mac: str, portgroup: str = "") -> None:
+    host.define(name, Nic(mac, kind="network", source="web", portgroup=portgroup))
+    host.virsh("start", "--paused", name)
+    until(lambda: stack.port_bridge(host.tap(name, mac)) == "br0" and stack.in_sync("shop"), "it is plugged")
+
+
+def incoming_paths(stack: HypervisorStack) -> set[tuple[str, str]]:
+    verified = stack.json("verify", "shop", "--probe")
+    assert verified["proof"]["unproven"] == []
+    return {(path["address"], path["endpoint"]) for path in verified["outside"] if path["incoming"]}
+
+
+def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: HypervisorStack) -> None:
+    connect_site_router(host)
+    assert "note: web/web1 matches no VM yet" in stack.apply_text(NAMED)
+    file = host.directory / "topology.yaml"
+    assert f"note: web/web1 matches no VM yet ({file}:21, " in stack.cli("plan", str(file))
+    assert "All is well." in stack.cli("status")
+    assert incoming_paths(stack) == set()
+    stack.cli("trace", "client", "198.51.100.11", code=2)
+    stack.cli("trace", "client", "db", "--tcp", "5432", code=2)
+
+    start_paused(host, stack, "web1", WEB1)
+    start_paused(host, stack, "app1", APP1, portgroup="app")
+    assert "matches no VM" not in stack.cli("plan", str(file))
+    assert incoming_paths(stack) == {("198.51.100.10", f"web1:{WEB1}"), ("198.51.100.11", f"web1:{WEB1}")}
+    assert f"web1:{WEB1}" in stack.cli("trace", "client", "198.51.100.11")
+    for source, allowed_port, blocked_port in (("web1", "5432", "6379"), ("app1", "6379", "5432")):
+        stack.cli("trace", source, "db", "--tcp", allowed_port)
+        stack.cli("trace", source, "db", "--tcp", blocked_port, code=2)
+
+    file.write_text(edited_text(("[web/web1]", "[web/ap1]")))
+    plan = stack.cli("plan", str(file), code=2)
+    assert f"lost   tcp 5432: web1:{WEB1} → db:eth0" in plan
+    assert f"web/ap1 matches no VM yet ({file}:9); did you mean 'web/app1'?" in plan
+    for name in ("web1", "app1"):
+        host.virsh("destroy", name)
