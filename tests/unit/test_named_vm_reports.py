@@ -62,6 +62,18 @@ def test_a_vm_that_the_file_already_names_is_not_suggested(plan_lines):
     assert plan_lines(stored, stored)[0] == "note: web/web2 matches no VM yet (shop.yaml:9)"
 
 
+def test_a_nic_that_the_vm_lacks_is_listed(plan_lines):
+    def notes(mac):
+        name = f"web/web1:{mac}"
+        edits = [("web/web1:80", f"{name}:80"), ("web/web1}", f'"{name}"}}'), ("[web/web1]", f'["{name}"]')]
+        stored = named(WEB1, text=edited_text(*edits, ("portgroup: web/app", f'interface: "{name}"')))
+        return plan_lines(stored, stored)[:-1]
+
+    assert notes(WEB1.mac) == []
+    lines = "shop.yaml:21, shop.yaml:22, shop.yaml:9, shop.yaml:13"
+    assert notes(APP1.mac) == [f"note: web/web1:{APP1.mac} matches no VM yet ({lines})"]
+
+
 def test_a_long_list_of_names_says_how_to_see_the_rest(plan_lines):
     names = ", ".join(f"web/vm{number}" for number in range(24))
     stored = named(WEB1, text=edited_text(("[web/web1]", f"[{names}]")))

@@ -39,7 +39,8 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
     assert f"note: web/web1 matches no VM yet ({file}:21, " in stack.cli("plan", str(file))
     assert "All is well." in stack.cli("status")
     assert incoming_paths(stack) == set()
-    stack.cli("trace", "client", "198.51.100.11", code=2)
+    assert "'web/web1' matches no VM" in stack.call("verify", "shop", "--from", "web/web1").stderr
+    stack.cli("trace", "client", "198.51.100.11", "--tcp", "80", code=2)
     stack.cli("trace", "client", "db", "--tcp", "5432", code=2)
 
     start_paused(host, stack, "web1", WEB1)
@@ -47,6 +48,8 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
     assert "matches no VM" not in stack.cli("plan", str(file))
     assert incoming_paths(stack) == {("198.51.100.10", f"web1:{WEB1}"), ("198.51.100.11", f"web1:{WEB1}")}
     assert f"web1:{WEB1}" in stack.cli("trace", "client", "198.51.100.11")
+    groups = stack.json("verify", "shop", "--from", "web/web1", "--to", "db", "--probe")["groups"]
+    assert {end for group in groups for end in group["members"]} == {f"web1:{WEB1}", "db:eth0"}
     for source, allowed_port, blocked_port in (("web1", "5432", "6379"), ("app1", "6379", "5432")):
         stack.cli("trace", source, "db", "--tcp", allowed_port)
         stack.cli("trace", source, "db", "--tcp", blocked_port, code=2)

@@ -17,17 +17,19 @@ if TYPE_CHECKING:
 
 MOST_DIFFERENCES = 40
 
+ENDPOINTS_HELP = "An endpoint, a node, a network, a tenant, or a VM as NETWORK/DOMAIN."
+
 
 def verify(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="An applied topology.")],
     source: Annotated[
         str | None,
-        typer.Option("--from", metavar="ENDPOINTS", help="An endpoint, a node, a network or a tenant."),
+        typer.Option("--from", metavar="ENDPOINTS", help=ENDPOINTS_HELP),
     ] = None,
     to: Annotated[
         str | None,
-        typer.Option("--to", metavar="ENDPOINTS", help="An endpoint, a node, a network or a tenant."),
+        typer.Option("--to", metavar="ENDPOINTS", help=ENDPOINTS_HELP),
     ] = None,
     probe: Annotated[
         bool, typer.Option("--probe", help="Send real packets, too, from inside the namespaces (needs root).")
@@ -102,10 +104,14 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 
 def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
     from vswitchctl.cli.verify_probe import probe_differences
+    from vswitchctl.topology.vm_references import parse_reference
     from vswitchctl.verification.expected_matrix import Implied, ends_of
 
     topology = client.topology(view.topology).document
     implied = Implied(topology)
-    ends = ends_of(implied, request.source), ends_of(implied, request.to)
-    probe, found = probe_differences(implied, *ends, request.limit)
+    # VMs take no part in probes, and only the daemon knows which VM has a name of the form NETWORK/DOMAIN.
+    sources, targets = (
+        [] if parse_reference(text or "") else ends_of(implied, text) for text in (request.source, request.to)
+    )
+    probe, found = probe_differences(implied, sources, targets, request.limit)
     return view.model_copy(update={"probe": probe, "differences": (*view.differences, *found)})

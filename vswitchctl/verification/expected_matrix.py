@@ -20,6 +20,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.acl_verdicts import BITS, Prefixes, Ruling, Rulings
 from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.traffic import SOURCE_PORT, UDP, Traffic, kinds_of_traffic
+from vswitchctl.topology.vm_references import named_ends, parse_reference
 from vswitchctl.verification.endpoints import (
     Address,
     PlacedEndpoint,
@@ -355,10 +356,19 @@ def in_words(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> st
 
 
 def ends_of(implied: Implied, text: str | None) -> list[str]:
-    """The endpoints that a name stands for: an endpoint, a node, a network or a tenant. Raises NotFound."""
+    """Return the endpoints of a name: an endpoint, a node, a network, a tenant or `NETWORK/DOMAIN`.
+
+    The function raises NotFound if the name stands for no endpoint.
+    """
     ends = implied.endpoints
     if text is None:
         return list(ends)
+    if parse_reference(text) is not None:
+        if joined := [end for end in named_ends(implied.topology, text) if end in ends]:
+            return joined
+        raise NotFound(
+            f"'{text}' matches no VM in '{implied.topology.name}'", "list the VMs: vswitchctl vm list"
+        )
     matches = [end for end, endpoint in ends.items() if text in (end, endpoint.node)]
     matches = matches or [end for end, endpoint in ends.items() if endpoint.network == text]
     matches = matches or [end for end, endpoint in ends.items() if endpoint.tenant == text]

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.plan_views import NameUse, UnmatchedName
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.vm_references import VmReference, claimants, vm_references
+from vswitchctl.topology.vm_references import (
+    VmReference,
+    claimants,
+    named_ends,
+    parse_reference,
+    split_reference_port,
+    vm_references,
+)
 
 MIN_SIMILARITY: Final = 0.7
 """The similarity from which a domain's name is suggested. 'wbe1' and 'web1' have a similarity of 0.75."""
@@ -21,6 +29,7 @@ MAX_SUGGESTIONS: Final = 50
 def unmatched_names(stored: Stored) -> Iterator[UnmatchedName]:
     """Yield the names that match no VM, each with the entities that use it."""
     references = vm_references(stored.declared, stored.members)
+    yield from _missing_nics(stored, references)
     unmatched = [reference for reference in references if reference.member is None]
     if not unmatched:
         return
@@ -33,11 +42,41 @@ def unmatched_names(stored: Stored) -> Iterator[UnmatchedName]:
     for number, reference in enumerate(unmatched):
         yield UnmatchedName(
             name=reference.name,
-            used_by=tuple(
-                NameUse(entity=path, source=stored.sources.get(path)) for path in reference.used_by
-            ),
+            used_by=_uses(stored, reference.used_by),
             suggestion=_suggestion(stored, reference, candidates) if number < MAX_SUGGESTIONS else None,
         )
+
+
+def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator[UnmatchedName]:
+    """Yield each `NETWORK/DOMAIN:MAC` whose VM exists but has no such NIC in the network."""
+    joined = {reference.name: reference for reference in references if reference.member is not None}
+    paths_by_text = defaultdict[str, list[str]](list)
+    for path in dict.fromkeys(path for reference in joined.values() for path in reference.used_by):
+        for text in _texts_at(stored.declared, path):
+            name = parse_reference(text)
+            is_nic = name is not None and name.mac and f"{name.network}/{name.domain_name}" in joined
+            if is_nic and not named_ends(stored.topology, text):
+                paths_by_text[text].append(path)
+    for text, paths in paths_by_text.items():
+        yield UnmatchedName(name=text, used_by=_uses(stored, paths))
+
+
+def _texts_at(document: Topology, path: str) -> Sequence[str]:
+    """Return the names of endpoints in an entity that uses a VM's name, without port numbers."""
+    section, name, *place = path.split("/")
+    if section == "groups":
+        return document.groups[name].members
+    index = int(place[-1]) - 1
+    if section == "acls":
+        return [document.acls[name][index].peer.interface or ""]
+    router = document.routers[name]
+    if place[0] == "floating":
+        return [list(router.floating.values())[index]]
+    return [text for text, _ in filter(None, map(split_reference_port, router.forwards[index].to))]
+
+
+def _uses(stored: Stored, paths: Iterable[str]) -> tuple[NameUse, ...]:
+    return tuple(NameUse(entity=path, source=stored.sources.get(path)) for path in paths)
 
 
 def _suggestion(
