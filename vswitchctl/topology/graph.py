@@ -138,13 +138,21 @@ class Wires:
 
     failed: Failed = frozenset()
     network_entries: Mapping[str, Collection[str]] = field(default_factory=dict)
+    _members: dict[str, Mapping[Hop, str]] = field(
+        default_factory=dict, init=False, repr=False, compare=False
+    )
 
     def entry_bridges(self, networks: Iterable[str]) -> frozenset[str]:
         """The Open vSwitch bridges where frames of these networks enter."""
         return frozenset(bridge for network in networks for bridge in self.network_entries.get(network, ()))
 
-    def members(self, network: str) -> dict[Hop, str]:
+    def members(self, network: str) -> Mapping[Hop, str]:
         """(switch, LAN) -> the uplink that joins the two in a network; of several the first that works."""
+        if network not in self._members:  # The checks ask once for each uplink of the network.
+            self._members[network] = self._find_members(network)
+        return self._members[network]
+
+    def _find_members(self, network: str) -> dict[Hop, str]:
         lans, attached = self.lans.get(network, {}), self.attached.get(network, {})
         order = sorted(
             lans, key=lambda uplink: (self.is_down(attached[uplink], uplink), uplink), reverse=True
