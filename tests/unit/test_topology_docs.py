@@ -23,7 +23,7 @@ from vswitchctl.model.topology import (
 from vswitchctl.topology import load, load_text
 from vswitchctl.topology.formats.graph_source import DRAWING, ORDER
 from vswitchctl.topology.formats.yaml_source import trap
-from vswitchctl.topology.shape_words import NODES
+from vswitchctl.topology.shape_keys import NODES
 from vswitchctl.topology.source import MAX_BYTES, MAX_DEPTH, MAX_NODES
 
 REFERENCE = (Path(__file__).parents[2] / "docs" / "topology.md").read_text()

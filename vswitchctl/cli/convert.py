@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -19,12 +20,25 @@ class Format(StrEnum):
     NODE_LINK = "node-link"
 
 
+def _format_of(output: Path | None) -> Format:
+    """Return the format that the suffix of the output file stands for. The default is YAML."""
+    suffix = output.suffix.lower() if output is not None else ""
+    return {".json": Format.JSON, ".graphml": Format.GRAPHML}.get(suffix, Format.YAML)
+
+
 def convert(
     file: FileArgument,
-    to: Annotated[Format, typer.Option("--to", help="The format to write.")],
+    to: Annotated[
+        Format | None,
+        typer.Option("--to", help="The format to write. Default: the suffix of --output, or else yaml."),
+    ] = None,
     output: OutOption = None,
 ) -> None:
-    """Write a topology file in another format. Comments do not survive."""
+    """Write a topology file in its expanded form, or in another format.
+
+    The output spells out the bridges, links and tenants that short forms such as 'hosts: all' stand for.
+    Comments are not copied.
+    """
     from vswitchctl.topology.formats import networkx_io
 
     dumps = {
@@ -33,6 +47,7 @@ def convert(
         Format.GRAPHML: networkx_io.dump_graphml,
         Format.NODE_LINK: networkx_io.dump_node_link,
     }
+    to = to or _format_of(output)
     text = dumps[to](read_document(file).topology)
     if output is None:
         print_document(text, markup=to is Format.GRAPHML)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection
 from pathlib import Path as FilePath
 from typing import Any
 
@@ -11,14 +12,19 @@ from vswitchctl.model.topology import EndpointNode
 from vswitchctl.topology.document import Finding, in_order
 from vswitchctl.topology.entry import read_source
 from vswitchctl.topology.shape import check_shape
-from vswitchctl.topology.source import MarkedDict, Place
+from vswitchctl.topology.short_forms import expand
+from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS
+from vswitchctl.topology.source import MarkedDict, Place, mark
 
 
-def load_node(path: FilePath, name: str) -> tuple[NodeDocument, str]:
-    """The node of that name, and 'file:line' of it. The daemon checks its meaning.
+def load_node(
+    path: FilePath, name: str, stored_tenants: Callable[[], Collection[str]] = tuple
+) -> tuple[NodeDocument, str]:
+    """Return the node of that name, and its 'file:line'. The daemon checks the meaning of the node.
 
     The file is a topology file, or has the keys of the node alone, with `links` among them or beside `node`.
-    Raises InvalidTopology with every error in its shape.
+    `stored_tenants` returns the tenants of the topology that the node is for. It is called only if the file
+    does not determine the node's tenant. Raises InvalidTopology with every error in the node's shape.
     """
     source = read_source(path)
     data, links = _parts(source.data, name)
@@ -27,20 +33,31 @@ def load_node(path: FilePath, name: str) -> tuple[NodeDocument, str]:
     if data is None or source.findings:
         raise InvalidTopology(in_order(source.findings))
     whole, nodes = MarkedDict(source.place), MarkedDict(source.place)
-    nodes.put(name, data, source.place)
+    place = data.place if isinstance(data, MarkedDict) else source.place
+    nodes.put(name, data, place)
     whole.put("name", "node", source.place)
     whole.put("nodes", nodes, source.place)
     if links is not None:
         whole.put("links", links, source.place)
-    shape = check_shape(whole, source.place)
+    if isinstance(data, MarkedDict) and data.get("kind") in ENDPOINT_KINDS and "tenant" not in data:
+        whole.put("tenants", _tenants(source.data, stored_tenants), source.place)
+    expansion = expand(whole, partial=True)
+    shape = check_shape(expansion.data, source.place)
+    shape.findings += [finding for finding in expansion.findings if finding.severity == "error"]
     node = shape.topology.nodes.get(name) if shape.topology is not None else None
-    place = data.place if isinstance(data, MarkedDict) else source.place
     if node is not None and not isinstance(node, EndpointNode) and not shape.findings:
         shape.findings.append(_not_alone(name, node.kind, place))
     if shape.topology is None or not isinstance(node, EndpointNode) or shape.findings:
         raise InvalidTopology(in_order(shape.findings))
     own = tuple(link for link in shape.topology.links if is_of(link, name) and link.kind != "vlan")
-    return NodeDocument(node=node, links=own if links is not None else None), str(place)
+    return NodeDocument(node=node, links=own if own or links is not None else None), str(place)
+
+
+def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:
+    """Return the tenants of a topology file, or the tenants of the stored topology for any other file."""
+    is_topology = "nodes" in file and ("name" in file or "tenants" in file)
+    tenants = expand(file).data.get("tenants") if is_topology else None
+    return tenants or mark({tenant: {} for tenant in stored_tenants()}, file.place)
 
 
 def _parts(data: Any, name: str) -> tuple[Any, Any]:

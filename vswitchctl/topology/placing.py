@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from vswitchctl.model.topology import Link, Topology, Uplink, split_end
 from vswitchctl.topology.checks.subject import Issue
@@ -31,11 +31,33 @@ class Placing:
         """Return the line of a path of the topology."""
         return place_of(self._expansion.data, self._in_long_form(path), self._file)
 
-    def finding(self, issue: Issue) -> Finding:
-        """Return the issue with the line and the path that it has in the file."""
-        at = self.place(issue.path)
-        path = path_text(self._expansion.written_path(self._in_long_form(issue.path)))
-        return Finding(issue.severity, at.file, at.line, path, issue.message, issue.remedy)
+    def findings(self, issues: Iterable[Issue]) -> Iterator[Finding]:
+        """Yield the issues with the lines and the paths that they have in the file.
+
+        A mistake in a node with `hosts` causes the same issue on every host. Only the first is reported.
+        """
+        reported: set[tuple[Path, str, str]] = set()
+        for issue in issues:
+            long_form = self._in_long_form(issue.path)
+            path = self._expansion.written_path(long_form)
+            at = place_of(self._expansion.data, long_form, self._file)
+            if path != long_form and path[2:3] == ("hosts",):
+                if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
+                    path = (*path[:2], *issue.path[2:])  # The uplink has the keys of its LAN.
+                    at = place_of(self._expansion.data, path, self._file)
+                if (path, issue.severity, issue.remedy) in reported:
+                    continue
+                reported.add((path, issue.severity, issue.remedy))
+            yield Finding(
+                issue.severity, at.file, at.line, path_text(path), issue.message, self._remedy(issue)
+            )
+
+    def _remedy(self, issue: Issue) -> str:
+        """Return the issue's remedy. A host in a list of names cannot get a key until it is in a mapping."""
+        is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
+        if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:
+            return f"write the hosts as a mapping: 'hosts: {{{issue.path[1]}: {{address: 192.0.2.1}}, ...}}'"
+        return issue.remedy
 
     def _in_long_form(self, path: Path) -> Path:
         if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):

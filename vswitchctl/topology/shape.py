@@ -18,7 +18,8 @@ from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_words import NODES, in_words, keys_at, kind_of
+from vswitchctl.topology.shape_keys import NODES, keys_at
+from vswitchctl.topology.shape_words import in_words, kind_of
 from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, path_text, place_of, shown
 
 BOOLEANS: Final = {
@@ -82,7 +83,7 @@ def _length(value: Any) -> int:
 
 
 def _without_nulls(data: MarkedDict) -> MarkedDict:
-    """The data without nulls: 'tenants:' and 'red:' alone mean an empty section and a tenant of its defaults.
+    """Return the data without its empty sections, such as 'tenants:' with nothing after the colon.
 
     A single link becomes a list of it. Sections that begin with 'x-' are left out.
     """
@@ -90,13 +91,7 @@ def _without_nulls(data: MarkedDict) -> MarkedDict:
     for key, value in data.items():
         if value is None or key.startswith(EXTENSION):
             continue
-        if key == "tenants" and isinstance(value, MarkedDict):
-            tenants = MarkedDict(value.place)
-            for name, tenant in value.items():
-                place = value.places[name]
-                tenants.put(name, MarkedDict(place) if tenant is None else tenant, place)
-            value = tenants  # noqa: PLW2901
-        elif key == "links" and isinstance(value, MarkedDict) and "ends" in value:
+        if key == "links" and isinstance(value, MarkedDict) and "ends" in value:
             links = MarkedList(value.place)
             links.put(value, value.place)
             value = links  # noqa: PLW2901
@@ -123,7 +118,7 @@ def _booleans(data: MarkedDict, place: Place) -> list[Finding]:
     for path, value in found.items():
         at, word = place_of(data, path, place), str(value).lower()
         remedy = remedies.get(path, f'write "{word}" in quotes for a text')
-        message = f"{word} is a boolean, and nothing here is one"
+        message = f"this key does not accept a boolean such as {word}"
         findings.append(Finding("error", at.file, at.line, path_text(path), message, remedy))
     return findings
 
@@ -225,10 +220,10 @@ def _finding(details: ErrorDetails, data: MarkedDict, place: Place) -> list[Find
 def _tenant_remedy(tenants: Any) -> str:
     """Return the remedy for a missing `tenant`, which is required unless the file has exactly one tenant."""
     if not isinstance(tenants, MarkedDict) or not tenants:
-        return "add it, or list the file's only tenant at the top, as in 'tenants: [shop]'"
+        return "add it, as in 'tenant: shop'; it is optional only if 'tenants' lists exactly one tenant"
     names = [shown(name, quoted=False) for name in islice(tenants, 3)]
     listed = ", ".join(names) + (", ..." if len(tenants) > len(names) else "")
-    return f"the file has several tenants ({listed}), so name one, as in 'tenant: {names[0]}'"
+    return f"the topology has several tenants ({listed}), so name one, as in 'tenant: {names[0]}'"
 
 
 def _rest_of_node(

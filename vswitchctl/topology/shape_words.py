@@ -6,11 +6,9 @@ import ipaddress
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from pydantic import BaseModel
 from pydantic_core import ErrorDetails
 
-from vswitchctl.model.limits import RateBothWays, Storm
-from vswitchctl.model.policy import MOST_LINES, Log, Peer, Rule
+from vswitchctl.model.policy import MOST_LINES
 from vswitchctl.model.topology import (
     MTU_MAX,
     MTU_MIN,
@@ -19,31 +17,9 @@ from vswitchctl.model.topology import (
     VLAN_MIN,
     VNI_MAX,
     VNI_MIN,
-    AllowedPair,
-    Bond,
-    Bridge,
-    Expect,
-    Group,
-    Host,
-    Interface,
-    Lan,
-    Link,
-    LinuxBridge,
-    Namespace,
-    Network,
-    Overlay,
-    PortGroup,
-    Qos,
-    Route,
-    Router,
-    RouterRoute,
-    Tenant,
-    Topology,
-    Tun,
-    Uplink,
-    Vm,
 )
 from vswitchctl.topology.nearest import nearest, one_of
+from vswitchctl.topology.shape_keys import NODES, unknown_key_remedy
 from vswitchctl.topology.source import Path, shown
 
 Words = tuple[str, str, Path]
@@ -58,31 +34,6 @@ KINDS: Final[tuple[tuple[type, str], ...]] = (
     (list, "a list"),
     (tuple, "a list"),
 )
-
-NODES: Final[Mapping[str, type[BaseModel]]] = {
-    "bridge": Bridge,
-    "linux-bridge": LinuxBridge,
-    "namespace": Namespace,
-    "tun": Tun,
-    "vm": Vm,
-    "uplink": Uplink,
-    "overlay": Overlay,
-    "lan": Lan,
-}
-
-_ENTRIES: Final[Mapping[str, type[BaseModel]]] = {
-    "hosts": Host,
-    "tenants": Tenant,
-    "networks": Network,
-    "links": Link,
-    "qos": Qos,
-    "groups": Group,
-    "routers": Router,
-}
-"""Model of a section's entries, where they are of one kind."""
-
-_INSIDE: Final[Mapping[str, type[BaseModel]]] = {"storm": Storm, "bond": Bond}
-"""Models of keys inside a node."""
 
 _RANGES: Final = {
     "vlan": f"a VLAN tag is {VLAN_MIN} to {VLAN_MAX}",
@@ -111,73 +62,9 @@ def in_words(details: ErrorDetails) -> Words:
     return speak(details) if speak else (details["msg"][:1].lower() + details["msg"][1:], "", ())
 
 
-def keys_at(loc: tuple[str | int, ...]) -> tuple[str, ...] | None:
-    """The keys that the mapping at pydantic's location may have; None where it has names instead."""
-    model: type[BaseModel] | None = None
-    match loc:
-        case ():
-            model = Topology
-        case (str(section), _) if section in _ENTRIES:
-            model = _ENTRIES[section]
-        case ("networks", _, *inside) if inside:
-            model = _of_network(tuple(inside))
-        case ("qos", _, "max_rate" | "burst" | "max_pps"):
-            model = RateBothWays
-        case ("routers", _, "routes", _):
-            model = RouterRoute
-        case ("hosts", _, "routes", _):
-            model = Route
-        case ("nodes", _, *inside):
-            model = _of_node(tuple(inside))
-        case ("acls", _, _):
-            model = Rule
-        case ("acls", _, _, "from" | "to"):
-            model = Peer
-        case ("acls", _, _, "log"):
-            model = Log
-        case ("expect",):
-            model = Expect
-    return None if model is None else (*model.model_fields, *short_keys(model))
-
-
-def short_keys(model: type[BaseModel]) -> tuple[str, ...]:
-    """Return the keys that a file may have in addition to the model's fields. See `short_forms`."""
-    if model in (Lan, Overlay):
-        return "hosts", "bridge_prefix", "bridge"
-    return ("bridge",) if model is Interface or model in NODES.values() else ()
-
-
-def _of_network(inside: tuple[str | int, ...]) -> type[BaseModel] | None:
-    match inside:
-        case ("storm",) | ("portgroups", _, "storm"):
-            return Storm
-        case ("portgroups", _):
-            return PortGroup
-    return None
-
-
-def _of_node(inside: tuple[str | int, ...]) -> type[BaseModel] | None:
-    """The model at a path inside a node."""
-    match inside:
-        case (_, "interfaces", _):
-            return Interface
-        case (*_, "storm" | "bond" as key):
-            return _INSIDE[key]
-        case (_, "interfaces", _, "allowed", _):
-            return AllowedPair
-        case (_, "routes", _):
-            return Route
-        case (str(kind),):
-            return NODES.get(kind)
-    return None
-
-
 def _extra(details: ErrorDetails) -> Words:
     *above, key = details["loc"]
-    known = keys_at(tuple(above)) or ()
-    near = nearest(str(key), known)
-    remedy = f"did you mean '{near}'?" if near else f"the keys here are {', '.join(known)}" if known else ""
-    return f"unknown key {shown(str(key))}", remedy, ()
+    return f"unknown key {shown(str(key))}", unknown_key_remedy(tuple(above), str(key)), ()
 
 
 _EXAMPLES: Final = {
@@ -280,6 +167,8 @@ def _not_mapping(details: ErrorDetails) -> Words:
     example = "write the keys below it, indented, or {key: value}"
     if loc[:1] == ("links",):
         example = 'write a link as {ends: ["web1:eth0", br-a]}'
+    elif loc in (("hosts",), ("tenants",)):
+        example = "write a list of names, as in [one, two], or a mapping from each name to its keys"
     elif loc[-1:] == ("log",):
         example = "write true, or {rate: 10} for ten lines a second"
     elif isinstance(details["input"], list):
@@ -325,11 +214,22 @@ def _kind_missing(details: ErrorDetails) -> Words:
     return "key 'kind' is missing", f"add 'kind: {first}' (or {', '.join(others)})", ()
 
 
+_INSIDE_EXAMPLE: Final = "10.1.0.100"
+"""Errors about a range of addresses show this example, which would mislead for an address outside."""
+
+NAT_REMEDY: Final = (
+    "'nat' is the address that the router uses in its 'outside' network, as in 'nat: 198.51.100.10', "
+    "or a pool such as 198.51.100.10-19"
+)
+
+
 def _value(details: ErrorDetails) -> Words:
     value, why = details["input"], str(details.get("ctx", {}).get("error", details["msg"]))
     what, _, remedy = why.partition("; ")
     if isinstance(value, Mapping):
         return what, remedy, ()
+    if details["loc"][0] == "routers" and details["loc"][2:] == ("nat",) and _INSIDE_EXAMPLE in why:
+        return f"{shown(value)}: not an address or a range of addresses", NAT_REMEDY, ()
     if not remedy:
         what, _, example = why.partition(", e.g. ")
         remedy = f"write it like {example.split(': ')[0]}" if example else ""

@@ -62,7 +62,7 @@ def assemble(source: Source) -> Document:
     if shape.topology is None:
         return Document(None, {}, in_order(findings))
     placing = Placing(expansion, shape, source.place)
-    findings += [placing.finding(issue) for issue in issues(shape.topology, shape.broken | expansion.broken)]
+    findings += placing.findings(issues(shape.topology, shape.broken | expansion.broken))
     failed = any(finding.severity == "error" for finding in findings)
     topology = None if failed else shape.topology
     return Document(topology, entity_sources(shape.topology, placing.place), in_order(findings))

@@ -10,7 +10,7 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.foreign_attributes import or_import
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_words import NODES
+from vswitchctl.topology.shape_keys import NODES
 from vswitchctl.topology.source import MarkedDict, MarkedList, Place, Source, shown
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import Final
 from vswitchctl.model.topology import Link
 from vswitchctl.topology.formats.naming import as_name
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_words import NODES, short_keys
+from vswitchctl.topology.shape_keys import NODES, short_keys
 from vswitchctl.topology.source import Place, Source, shown
 
 DRAWING: Final = frozenset(

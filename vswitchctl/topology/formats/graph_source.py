@@ -169,7 +169,7 @@ def _put(data: MarkedDict, key: str, value: Any, place: Place, source: Source, p
                 return
         elif key == "external" and value.strip().lower() in _BOOLEANS:
             value = _BOOLEANS[value.strip().lower()]
-        elif key in ("ip", "subnets") and re.search(r"[,\s]", value.strip()):
+        elif key in ("ip", "subnets", "hosts", "tenants") and re.search(r"[,\s]", value.strip()):
             value = mark(re.split(r"[,\s]+", value.strip()), place)
     data.put(key, value, place)
 
@@ -208,16 +208,17 @@ def _declare_drawn(data: MarkedDict, nodes: MarkedDict) -> None:
     """Declare the tenants or networks that namespaces name, where a drawing declares none."""
     tenants, networks = MarkedDict(data.place), MarkedDict(data.place)
     for node in nodes.values():
-        tenant = node.get("tenant") if isinstance(node, MarkedDict) else None
-        if not isinstance(tenant, str):
+        if not isinstance(node, MarkedDict) or not isinstance(tenant := node.get("tenant", ""), str):
             continue
-        tenants.put(tenant, MarkedDict(node.place), node.places["tenant"])
+        if tenant:
+            tenants.put(tenant, MarkedDict(node.place), node.places["tenant"])
         interfaces = node.get("interfaces")
         for interface in interfaces.values() if isinstance(interfaces, MarkedDict) else ():
             network = interface.get("network") if isinstance(interface, MarkedDict) else None
             if isinstance(network, str) and network not in networks:
                 drawn = MarkedDict(interface.place)
-                drawn.put("tenant", tenant, node.places["tenant"])
+                if tenant:
+                    drawn.put("tenant", tenant, node.places["tenant"])
                 networks.put(network, drawn, interface.places["network"])
     for key, declared in (("tenants", tenants), ("networks", networks)):
         if key not in data and declared:

@@ -17,13 +17,16 @@ from vswitchctl.topology.source import MarkedDict
 __all__ = ["Expansion", "expand"]
 
 
-def expand(data: MarkedDict) -> Expansion:
-    """Return the long form of a document, with the errors in its short forms."""
+def expand(data: MarkedDict, *, partial: bool = False) -> Expansion:
+    """Return the long form of a document, with the errors in its short forms.
+
+    If `partial` is true, the document is a part of a stored topology, so it may name bridges that it lacks.
+    """
     expansion = Expansion(data)
     expand_name_lists(expansion)
-    imply_tenant(expansion)
+    imply_tenant(expansion, partial=partial)
     keys = take_bridge_keys(expansion)
     host_bridges = expand_host_bridges(expansion, keys)
-    expand_bridge_keys(expansion, keys, host_bridges.resolve)
+    expand_bridge_keys(expansion, keys, host_bridges.resolve_in_part if partial else host_bridges.resolve)
     check_size(expansion)
     return expansion

@@ -10,7 +10,8 @@ from typing import Final
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.placement import HOME
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.shape_words import NODES, kind_of
+from vswitchctl.topology.shape_keys import NODES
+from vswitchctl.topology.shape_words import kind_of
 from vswitchctl.topology.short_forms.bridge_keys import BRIDGE_KINDS, BridgeKey, NodeKeys
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin, is_name
 from vswitchctl.topology.short_forms.name_lists import ALL, read_names
@@ -21,6 +22,8 @@ DEFAULT_PREFIX: Final = "br-"
 MAX_PREFIX_LENGTH: Final = 8
 MAX_HOST_LINKS: Final = 10_000
 """Maximum number of links that the `hosts` keys of all nodes may stand for."""
+MAX_UPLINK_VLANS: Final = 250_000
+"""Maximum number of VLANs on all the uplinks that these links stand for."""
 
 _HASH_LENGTH: Final = 6
 
@@ -118,6 +121,15 @@ class HostBridges:
             expansion.report(key.origin, f"unknown bridge {shown(name)}", remedy)
         return None
 
+    def resolve_in_part(self, key: BridgeKey) -> str | None:
+        """Return the bridge that a `bridge` key names. The caller must check that the bridge exists."""
+        name = key.bridge or ""
+        if name in self._full_names:
+            return self._full_names[name]
+        if name.startswith(DEFAULT_PREFIX):
+            return bridge_name(name.removeprefix(DEFAULT_PREFIX))
+        return name if is_name(name) else self.resolve(key)
+
     def _suggest(self, name: str) -> str:
         host = name.removeprefix(DEFAULT_PREFIX)
         own = self._declared.get(host) or [self._full_names.get(DEFAULT_PREFIX + host)]
@@ -130,6 +142,7 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
     """Add the bridges and the links that the `hosts` keys of LANs and overlays stand for."""
     bridges = HostBridges(expansion)
     wanted: list[tuple[str, str, list[str], Origin]] = []
+    vlans = 0
     for name, node in expansion.entries("nodes"):
         if node.get("kind") not in SPANNING_KINDS:
             bridges.incomplete |= "hosts" in node  # The shape check reports the key or the kind.
@@ -141,8 +154,9 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
         if expansion.too_large:
             continue
         hosts = _read_hosts(expansion, name, node, bridges)
-        if len(wanted) + len(hosts) > MAX_HOST_LINKS:
-            _report_too_many(expansion, Origin(("nodes", name, "hosts"), node.places["hosts"]))
+        vlans += len(hosts) * _count_vlans(node)
+        if len(wanted) + len(hosts) > MAX_HOST_LINKS or vlans > MAX_UPLINK_VLANS:
+            _report_too_many(expansion, Origin(("nodes", name, "hosts"), node.places["hosts"]), vlans)
             bridges.incomplete = True
             continue
         wanted += [
@@ -160,10 +174,18 @@ def _describe(host: str) -> str:
     return f"host '{host}'" if host else "the host"
 
 
-def _report_too_many(expansion: Expansion, origin: Origin) -> None:
-    message = (
-        f"the 'hosts' keys of the nodes would add more than {MAX_HOST_LINKS:,} links, which is the limit"
+def _count_vlans(node: MarkedDict) -> int:
+    """Return the number of VLANs on each uplink to a LAN. Each further interface of a bond counts as one."""
+    trunk, interface = node.get("trunk"), node.get("interface")
+    bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
+    return bonded + (len(trunk) if isinstance(trunk, dict) else 0)
+
+
+def _report_too_many(expansion: Expansion, origin: Origin, vlans: int) -> None:
+    limit = (
+        f"{MAX_UPLINK_VLANS:,} VLANs on uplinks" if vlans > MAX_UPLINK_VLANS else f"{MAX_HOST_LINKS:,} links"
     )
+    message = f"the 'hosts' keys of the nodes would add more than {limit}, which is the limit"
     expansion.report(origin, message, "list only the hosts that each node needs, or split the topology")
     expansion.too_large = True
 

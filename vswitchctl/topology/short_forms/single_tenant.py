@@ -11,8 +11,11 @@ _PLACEHOLDER: Final = "unnamed"
 """The tenant of a file in which the name of the tenant is malformed. Such a file is never applied."""
 
 
-def imply_tenant(expansion: Expansion) -> None:
-    """Give the only tenant to each network, endpoint and router that names no tenant."""
+def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
+    """Give the only tenant to each network, endpoint and router that names no tenant.
+
+    If `partial` is true, the document's name is not the name of its topology, and cannot name a tenant.
+    """
     owned = [
         (section, name, entry)
         for section in ("networks", "nodes", "routers")
@@ -22,7 +25,7 @@ def imply_tenant(expansion: Expansion) -> None:
     without_tenant = [(section, name, entry) for section, name, entry in owned if "tenant" not in entry]
     if not without_tenant:
         return
-    tenant = _only_tenant(expansion, names_a_tenant=len(without_tenant) < len(owned))
+    tenant = _only_tenant(expansion, may_add=not partial and len(without_tenant) == len(owned))
     if tenant is None:
         return
     for section, name, entry in without_tenant:
@@ -32,8 +35,8 @@ def imply_tenant(expansion: Expansion) -> None:
         expansion.origins[section, name, "tenant"] = (section, name)
 
 
-def _only_tenant(expansion: Expansion, *, names_a_tenant: bool) -> str | None:
-    """Return the file's only tenant, or None. A file without tenants gets one with the topology's name."""
+def _only_tenant(expansion: Expansion, *, may_add: bool) -> str | None:
+    """Return the file's only tenant, or None. `may_add` allows a new tenant with the topology's name."""
     data = expansion.data
     tenants = data.get("tenants")
     if "tenants/*" in expansion.broken or not isinstance(tenants, MarkedDict | None):
@@ -42,7 +45,7 @@ def _only_tenant(expansion: Expansion, *, names_a_tenant: bool) -> str | None:
         if len(tenants) > 1:
             return None
         name = next(iter(tenants))
-    elif names_a_tenant:
+    elif not may_add:
         return None
     elif is_name(name := data.get("name")):
         data.put("tenants", mark({name: {}}, data.places["name"]), data.places["name"])

@@ -14,7 +14,7 @@ from vswitchctl.topology.formats.graph_import.costs import WEIGHTS, weights
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, says_host
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import Edge
-from vswitchctl.topology.shape_words import NODES
+from vswitchctl.topology.shape_keys import NODES
 from vswitchctl.topology.source import MarkedDict
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")
