@@ -229,7 +229,7 @@ def _value(details: ErrorDetails) -> Words:
     if isinstance(value, Mapping):
         return what, remedy, ()
     if details["loc"][0] == "routers" and details["loc"][2:] == ("nat",) and _INSIDE_EXAMPLE in why:
-        return f"{shown(value)}: not an address or a range of addresses", NAT_REMEDY, ()
+        return f"{shown(value)}: {what}", NAT_REMEDY, ()
     if not remedy:
         what, _, example = why.partition(", e.g. ")
         remedy = f"write it like {example.split(': ')[0]}" if example else ""
