@@ -213,6 +213,9 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
     for one in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + one.number)
         yield _IN_FLOATING(rule, router=router.router, address=one.address, zone=router.zone, inner=one.inner)
+    for address, number in router.unassigned:  # Packets of known connections must not reach a former target.
+        match = {ROUTER: router.router, **_IPV4, f.IPV4_DST: address}
+        yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
     for forward in router.forwards:
         yield from _forward(router, forward)
     yield _IN_KNOWN(mark, router=router.router, zone=router.zone)

@@ -321,10 +321,11 @@ def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterato
     """Answer ARP requests for the addresses of a router in its outer network; learn MACs from next hops'."""
     mark = cookie(router.owner, SOURCE_RULE)
     floating = {one.address: one for one in router.floating}
+    unassigned = dict(router.unassigned)  # A reply to a ping would suggest that the VM is there.
     for address in router.single:
         if other_host(router, address):
             continue
-        if address not in floating:
+        if address not in floating and address not in unassigned:
             yield _ECHO[4](mark, router=router.outer, address=address)
         yield _ARP(mark, network=router.tag, gateway=address, gateway_mac=router.gateway)
         for hop in next_hops:

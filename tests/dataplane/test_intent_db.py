@@ -513,7 +513,7 @@ def test_a_reader_never_sees_half_a_write(connect: Open) -> None:
 def test_delete_leaves_nothing(connect: Open, server: IntentServer) -> None:
     db = connect()
     networks, routers = RICH["networks"], RICH["routers"]
-    joined = {"libvirt": True, "portgroups": {"lab": {}}}
+    joined = {"libvirt": True, "portgroups": {"lab": {"allowed": [{"mac": "00:00:5e:00:01:09"}]}}}
     nat = {"outside": "lan", "floating": {"198.51.100.11": "web1"}, "forwards": [{"port": 80, "to": "web1"}]}
     whole = rich(
         networks=networks | {"web": networks["web"] | joined}, routers=routers | {"r1": routers["r1"] | nat}

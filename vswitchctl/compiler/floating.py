@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from ipaddress import ip_address, ip_interface, ip_network
 
-from vswitchctl.compiler.endpoints import address_range, host_range, mac_number
+from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, Prefix
 from vswitchctl.model.topology import Interface, Router, Topology
@@ -45,10 +46,15 @@ def _members(topology: Topology, network: str) -> list[tuple[str, Interface]]:
 
 def _shared(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
     """(end, address) where one end declares the address and another one is allowed it."""
-    allowed = [(end, address_range(pair.ip)) for end, one in members for pair in one.allowed if pair.ip]
+    users = defaultdict[Range, set[str]](set)  # All NICs of a port group have the same ranges.
+    for end, interface in members:
+        for pair in interface.allowed:
+            if pair.ip:
+                users[address_range(pair.ip)].add(end)
     for end, interface in members:
         for text in interface.ip:
-            if any(other != end and some.covers(host_range(text)) for other, some in allowed):
+            own = host_range(text)
+            if any(addresses.covers(own) and ends != {end} for addresses, ends in users.items()):
                 yield end, text.partition("/")[0]
 
 

@@ -123,6 +123,10 @@ def _measure_allowed_pairs(topology: Topology) -> Usage:
             pairs["nodes", node, "interfaces", name, "allowed"] = len(macs) * max(
                 len(interface.ip), automatic
             )
+    for name, spec in topology.networks.items():
+        for group_name, group in spec.portgroups.items():  # Each port group counts as one NIC.
+            if macs := {pair.mac for pair in group.allowed if pair.mac is not None}:
+                pairs["networks", name, "portgroups", group_name, "allowed"] = len(macs) * len(spec.subnets)
     return Usage(pairs.total(), pairs.most_common(1)[0][0]) if pairs else Usage()
 
 

@@ -143,6 +143,8 @@ def _router(
     parts = (part for addresses in ranges for part in _apart(addresses, gateways))
     prefixes = {prefix for part in parts for prefix in part.prefixes}
     single = {one for addresses in ranges for one in range(addresses.first, addresses.last + 1)}
+    floating = tuple(_floating(topology, router))
+    assigned = {one.number for one in floating}
     return SwitchNat(
         numbers[name],
         Owner(topology.name, f"routers/{name}"),
@@ -152,11 +154,16 @@ def _router(
         zones[f"routers/{name}"],
         (),
         None if router.nat is None else pool_range(router.nat),
-        tuple(_floating(topology, router)),
+        floating,
         tuple(_forwards(topology, router)),
         tuple(sorted(prefixes)),
         tuple(sorted(single - gateways)),
         inside=_inside_prefixes(topology, router, prefixes),
+        unassigned=tuple(
+            (pool_range(address).first, number)
+            for number, address in enumerate(router.floating, 1)
+            if number not in assigned
+        ),
     )
 
 

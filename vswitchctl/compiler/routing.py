@@ -13,7 +13,7 @@ from vswitchctl.compiler.floating import FloatingAddresses
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
-from vswitchctl.topology.floating import floating_ranges
+from vswitchctl.topology.floating import allowed_addresses, floating_ranges
 from vswitchctl.topology.graph import Wires
 from vswitchctl.topology.routing import (
     AnyAddress,
@@ -113,13 +113,11 @@ def _declared(topology: Topology, network: str) -> frozenset[AnyAddress]:
 
 
 def _allowed(topology: Topology, network: str) -> frozenset[AnyAddress]:
-    """Single addresses that interfaces of the network are allowed."""
+    """Single addresses that interfaces or port groups of the network are allowed."""
     return frozenset(
         allowed.network_address
-        for interface in topology.endpoints().values()
-        if interface.network == network
-        for allowed in (ip_network(pair.ip) for pair in interface.allowed if pair.ip is not None)
-        if allowed.prefixlen == allowed.max_prefixlen
+        for name, allowed in allowed_addresses(topology)
+        if name == network and allowed.prefixlen == allowed.max_prefixlen
     )
 
 

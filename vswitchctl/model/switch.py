@@ -527,6 +527,7 @@ class SwitchNat:
     single: each of them but the gateway's. lan: whether several hosts are on the physical LAN of the network.
     host: the MAC there of the one that translates by the pool and port forwards, 0 where each does. answers:
     whether that is this host. inside: the prefixes behind the router. They are invalid as outside sources.
+    unassigned: the floating IPs that match no VM, each with its position among the floating IPs, from 1.
     """
 
     router: int
@@ -545,6 +546,7 @@ class SwitchNat:
     host: int = 0
     answers: bool = True
     inside: tuple[Prefix, ...] = ()
+    unassigned: tuple[tuple[int, int], ...] = ()
 
 
 class Underlay(NamedTuple):

@@ -7,24 +7,34 @@ interface has it: routers find its holder by ARP and neighbour discovery.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from functools import cache
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.routing import AnyNetwork, routed_subnets, router_of
 
 
+def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
+    """Yield each `allowed` address or subnet together with its network.
+
+    The addresses of a port group count even while no NIC is in the group, because a route may name one.
+    """
+    lists = [(one.network, one.allowed) for one in topology.endpoints().values() if one.allowed]
+    for name, network in topology.networks.items():
+        lists += [(name, group.allowed) for group in network.portgroups.values()]
+    texts = dict.fromkeys((name, pair.ip) for name, pairs in lists for pair in pairs)
+    return ((name, ip_network(text)) for name, text in texts if text is not None)
+
+
 def floating_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork, ...]]:
     """Network -> ranges of floating addresses in its routed subnets, in order."""
     routers = router_of(topology)
     found: dict[str, set[AnyNetwork]] = defaultdict(set)
-    for interface in topology.endpoints().values():
-        network = topology.networks.get(interface.network) if interface.allowed else None
-        if network is not None and interface.network in routers:
-            subnets = routed_subnets(network)
-            for pair in interface.allowed:
-                if pair.ip is not None:
-                    found[interface.network].update(inside_subnets(ip_network(pair.ip), subnets))
+    subnets = cache(lambda name: routed_subnets(topology.networks[name]))
+    for name, addresses in allowed_addresses(topology):
+        if name in routers and name in topology.networks:
+            found[name].update(inside_subnets(addresses, subnets(name)))
     return {
         network: tuple(sorted(ranges, key=lambda one: (one.version, int(one.network_address), one.prefixlen)))
         for network, ranges in found.items()

@@ -21,6 +21,7 @@ def both(here: Outcome | None, there: Outcome) -> Outcome:
         pending={**there.pending, **here.pending},
         gone=here.gone and there.gone,
         remarks={**there.remarks, **here.remarks},
+        members=there.members if here.gone else here.members,
     )
 
 

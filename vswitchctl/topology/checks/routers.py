@@ -221,7 +221,10 @@ def _located(subject: Subject, route: RouterRoute, network: str, path: Path) -> 
 
 def _forwards(subject: Subject, route: RouterRoute, end: str, path: Path) -> Iterator[Issue]:
     """Warn where port security drops replies through an endpoint: their source addresses are not its own."""
-    interface = subject.topology.interface(end)
+    network, _, group = end.partition("/")
+    interface = (
+        subject.topology.networks[network].portgroups[group] if group else subject.topology.interface(end)
+    )
     if interface is None or not interface.port_security:
         return
     to = ip_network(route.to)

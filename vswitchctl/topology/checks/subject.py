@@ -168,12 +168,17 @@ class Subject:
 
     @cached_property
     def allowed(self) -> Mapping[tuple[str, AnyAddress], Sequence[str]]:
-        """(network, address) -> the endpoints that are `allowed` it, where the file names it by itself."""
+        """(network, address) -> the endpoints and port groups that are `allowed` this single address."""
+        users = [(one.end, one.interface.network, one.interface.allowed) for one in self.interfaces]
+        for name, network in self.topology.networks.items():
+            users += [
+                (f"{name}/{group}", name, policy.allowed) for group, policy in network.portgroups.items()
+            ]
         found: dict[tuple[str, AnyAddress], list[str]] = defaultdict(list)
-        for placed in self.interfaces:
-            for text in [pair.ip for pair in placed.interface.allowed if pair.ip is not None]:
+        for user, name, pairs in users:
+            for text in [pair.ip for pair in pairs if pair.ip is not None]:
                 if "/" not in text or ip_interface(text).network.num_addresses == 1:
-                    found[placed.interface.network, ip_interface(text).ip].append(placed.end)
+                    found[name, ip_interface(text).ip].append(user)
         return found
 
     @cached_property
