@@ -8,8 +8,8 @@ from vswitchctl.errors import UserError
 from vswitchctl.flows.packet_fields import LONGEST, compatible, headers_of, known_of, protocol_word
 from vswitchctl.flows.would_match import known_fields
 from vswitchctl.pipeline.trace_text import headers
+from vswitchctl.tracing.connection_state import state_of
 from vswitchctl.tracing.conntrack_entries import of_connection
-from vswitchctl.tracing.path import state_of
 
 
 @pytest.mark.parametrize(

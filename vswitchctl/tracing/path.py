@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.flows.names import HostNames
-from vswitchctl.flows.would_match import CT_FLAGS
 from vswitchctl.model.state import OvsPortSpec, PortKey
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET
@@ -31,18 +30,8 @@ from vswitchctl.pipeline.trace_text import (
     headers,
     parse_trace,
 )
-from vswitchctl.topology.nearest import one_of
-from vswitchctl.tracing.conntrack_entries import (
-    ESTABLISHED,
-    ICMP_PROTOCOLS,
-    NEW,
-    RELATED,
-    RELATED_REPLY,
-    REPLY,
-    UNTRACKED,
-    Connection,
-    of_connection,
-)
+from vswitchctl.tracing.connection_state import GivenConnection, look_up, original_fields
+from vswitchctl.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.tracing.packet import Packet
 from vswitchctl.tracing.translation import (
     ADDRESSED,
@@ -76,28 +65,6 @@ VID_PRESENT = 0x1000
 
 
 Remembered = Mapping[int, tuple[str, int]]
-
-
-class GivenConnection(NamedTuple):
-    """The packet's connection, as the user gives it. state: '' where conntrack is asked.
-
-    opened: the packet that opened the connection; None where it is like this one. error: it is an ICMP
-    error about it.
-    """
-
-    state: str = ""
-    opened: Connection | None = None
-    error: bool = False
-
-
-def state_of(text: str) -> str:
-    """A ct_state ('est+trk', '+est-rpl+trk' or 'est|trk') as a trace takes it. Raises UserError."""
-    words = text.replace("|", "+").replace("+", " +").replace("-", " -").split()
-    flags = [word.lstrip("+") for word in words if not word.startswith("-")]
-    for flag in [word.lstrip("+-") for word in words]:
-        if flag not in CT_FLAGS:
-            raise UserError(f"conntrack knows no state '{flag}'", one_of(flag, list(CT_FLAGS), "states are:"))
-    return "|".join(flag for flag in CT_FLAGS if flag in flags or flag == "trk")
 
 
 def of_answer(walk: Walk) -> dict[int, tuple[str, int]]:
@@ -324,8 +291,8 @@ class Walker:
                 fields = translated(fields, translation)
                 self._packet = replace(self._packet, fields=translated(self._packet.fields, translation))
                 tracked["ct_state"] += f"|{translation.side[0]}nat"
-        if lookup.state != UNTRACKED:
-            tracked |= self._original(lookup.state)
+        if lookup.state != UNTRACKED and (connection := self._packet.connection) is not None:
+            tracked |= original_fields(connection, self._told, lookup.state)
         flow = f"{flow_text(fields)},{flow_text(tracked)}"
         self._todo.append(_Todo(fork.bridge, flow, fork.table, offset + fork.step))
 
@@ -338,27 +305,6 @@ class Walker:
         new = asked_for(self._walk.steps[offset + fork.step].actions, fields, zone)
         return next(filter(None, known), new)
 
-    def _original(self, state: str) -> dict[str, str]:
-        """ct_* fields of the packet that opened the connection."""
-        connection = self._packet.connection
-        if connection is None:
-            return {}
-        if self._told is not None and self._told.opened is not None:
-            connection, state = self._told.opened, ESTABLISHED
-        protocol, source, destination, first, second = connection
-        six = ":" in source
-        if "rpl" in state:
-            source, destination = destination, source
-            if protocol in ("1", "58"):
-                first = "8" if protocol == "1" else "128"
-            else:
-                first, second = second, first
-        kind = "ct_ipv6" if six else "ct_nw"
-        return {
-            "ct_nw_proto": protocol, f"{kind}_src": source, f"{kind}_dst": destination,
-            "ct_tp_src": first, "ct_tp_dst": second,
-        }  # fmt: skip
-
     def _conntrack(self, fork: Fork, zone: int) -> ConntrackLookup:
         """State and mark of the packet's connection: of its entry, else as conntrack would set them."""
         connection = self._packet.connection
@@ -366,34 +312,7 @@ class Walker:
             return ConntrackLookup(zone, UNTRACKED, 0, known=False)
         if zone in self._remembered:
             return ConntrackLookup(zone, *self._remembered[zone], known=False)
-        if self._told is not None:
-            return self._as_told(self._told, fork, zone, connection)
-        # An echo request has a number of its own each time.
-        entry = None if connection[0] in ICMP_PROTOCOLS else self._known(fork, zone, connection)
-        return ConntrackLookup(zone, *(entry or (NEW, 0)), known=entry is not None)
-
-    def _as_told(
-        self, told: GivenConnection, fork: Fork, zone: int, connection: Connection
-    ) -> ConntrackLookup:
-        """Likewise, for the connection that the user gives, with the mark of its entry here."""
-        entry = self._known(fork, zone, told.opened or connection)
-        mark = 0 if entry is None else entry[1]
-        if told.state:
-            return ConntrackLookup(zone, told.state, mark, known=False)
-        if entry is None:
-            return ConntrackLookup(zone, UNTRACKED if told.error else NEW, 0, known=False)
-        opener = told.opened or connection
-        # An error goes to the sender of the packet that it is about, and so against that direction.
-        is_reply = connection[2] == opener[1] if told.error else connection[1] != opener[1]
-        state = (
-            (RELATED_REPLY if is_reply else RELATED) if told.error else (REPLY if is_reply else ESTABLISHED)
-        )
-        return ConntrackLookup(zone, state, mark, known=True)
-
-    def _known(self, fork: Fork, zone: int, connection: Connection) -> tuple[str, int] | None:
-        """State and mark of this connection in the zone, where there is one."""
-        found = (of_connection(line, connection) for line in self._dumped(fork, zone))
-        return next(filter(None, found), None)
+        return look_up(connection, self._told, zone, lambda: self._dumped(fork, zone))
 
     def _dumped(self, fork: Fork, zone: int) -> list[str]:
         """The connections of a zone."""

@@ -25,6 +25,7 @@ from vswitchctl.topology.mtu import network_mtus
 from vswitchctl.topology.nat import behind
 from vswitchctl.topology.routing import router_of
 from vswitchctl.tracing.bridge_firewall import with_remark
+from vswitchctl.tracing.connection_state import GivenConnection, state_of
 from vswitchctl.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.tracing.hosts import Hosts
@@ -39,13 +40,7 @@ from vswitchctl.tracing.packet import (
     group_mac,
     in_network,
 )
-from vswitchctl.tracing.path import (
-    Appctl,
-    GivenConnection,
-    Walker,
-    of_answer,
-    state_of,
-)
+from vswitchctl.tracing.path import Appctl, Walker, of_answer
 from vswitchctl.tracing.service_packets import as_dhcp_request, is_served, reply_addresses
 from vswitchctl.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.tracing.verdict import Destination, Judge
