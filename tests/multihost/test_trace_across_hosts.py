@@ -9,6 +9,7 @@ import pytest
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.paths import TOPOLOGIES
+from tests.support.trace_output import stage_lines
 from vswitchctl.time_scale import scaled
 
 FAILURE_TIMEOUT = scaled(15.0)
@@ -47,6 +48,15 @@ def frozen_switch(lab, host):
     finally:
         lab.run(host, "sh", "-c", f"kill -CONT {pid}")
         until(lambda: lab.succeeds("hv1", "vswitchctl", "trace", "web-1", "db-3"), "the switch works again")
+
+
+@pytest.mark.parametrize("asked_host", ["hv1", "hv2"])
+def test_the_stages_name_the_vlan_of_the_trunk_and_both_hosts(site, asked_host):
+    stages = stage_lines(site.run(asked_host, "vswitchctl", "trace", "web-1", "db-3"))
+    labels = ["source", "outbound ACL", "router", "VLAN", "inbound ACL", "destination", "reply"]
+    assert [label for label, _ in stages] == labels
+    assert stages[3][1] == "VLAN 102 on LAN rack from bridge br-hv1 of host hv1 to bridge br-hv3 of host hv3"
+    assert stages[5][1] == "db-3:eth0 in network db on bridge br-hv3 of host hv3 receives the packet"
 
 
 @pytest.mark.parametrize("source", [("db-3",), ()], ids=["of an endpoint", "of all endpoints"])
@@ -98,6 +108,7 @@ def test_an_uplink_without_carrier_stops_the_trace_in_both_directions(site):
             view = json.loads(fails_quickly(site, "hv1", "trace", *pair, "--json", code=2).stdout)
             assert (view["forth"]["fault"]["kind"], view["forth"]["fault"]["host"]) == ("uplink", "hv3")
             assert "reaches" not in view["sentence"] and view["forth"]["reached"] == []
+            assert [stage["kind"] for stage in view["forth"]["stages"][-2:]] == ["vlan", "fault"]
             assert {hop["bridge"] for hop in view["forth"]["hops"]} == {f"br-hv{pair[0][-1]}"}
         view = json.loads(fails_quickly(site, "hv1", "verify", "site", "--json").stdout)
         (blocked,) = view["blocked"]

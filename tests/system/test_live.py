@@ -109,7 +109,7 @@ def test_packets_of_an_unknown_network(web: tuple[Stack, Path]) -> None:
     with process("other", TAGGED):
         (found,) = live(stack, "other", "--packet", "icmp,dl_vlan=7")
     assert found["sentence"].startswith(
-        f"dropped in classify of br-web: no network comes in by other:eth0 with VLAN tag 7 ({file}:"
+        f"dropped on bridge br-web: no network comes in by other:eth0 with VLAN tag 7 ({file}:"
     )
     assert found["table"] == "classify" and "dl_vlan=7" in found["packet"]
 

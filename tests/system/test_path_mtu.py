@@ -139,7 +139,7 @@ def test_a_transfer_between_two_large_networks_crosses_a_small_one(paths: Stack,
 @VERSIONS
 def test_a_trace_says_which_network_could_not_take_it(paths: Stack, version: int) -> None:
     def trace(size: int, *ends: str) -> str:
-        said = paths.call("trace", *ends, "--ip", "46"[version], "--size", str(size))
+        said = paths.call("trace", *ends, "--ip", "46"[version], "--size", str(size), "--verbose")
         return re.sub(r"\(/\S+/(\S+)\)", r"(\1)", (said.stdout or said.stderr).splitlines()[0])
 
     takes = "too large: network lan (paths.yaml:8) takes packets of 1500 octets"

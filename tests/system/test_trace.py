@@ -99,7 +99,7 @@ def test_the_verdict_names_the_rule_and_its_line(web: tuple[Stack, Path]) -> Non
     assert found["sentence"] == (
         f"client:eth0 reaches web:eth0, allowed by acl web rule 3 ({acls['web']}); its answer comes back"
     )
-    said = stack.call("trace", "other", "web", "--tcp", "80")
+    said = stack.call("trace", "other", "web", "--tcp", "80", "--verbose")
     assert said.returncode == 2
     assert said.stdout.startswith("blocked by the acls of web:eth0: no rule allows what it takes")
     assert [line.split()[2] for line in said.stdout.splitlines() if line.startswith("►")] == ["acl_to"]

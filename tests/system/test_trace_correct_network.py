@@ -83,7 +83,7 @@ def office(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
 
 
 def first_line(stack: Stack, *arguments: str, code: int = 0) -> str:
-    done = stack.call("trace", *arguments)
+    done = stack.call("trace", *arguments, "--verbose")
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout.splitlines()[0]
 
@@ -183,7 +183,9 @@ def test_other_packets_do_not_reach_the_service(office: Stack) -> None:
     assert "accepts only DHCP, DNS and ping" in first_line(
         office, "plain", "10.2.0.254", "--tcp", "80", code=2
     )
-    assert "dropped in route" in first_line(office, "open", "10.1.0.1", "--tcp", "80", code=2)
+    sentence = first_line(office, "open", "10.1.0.1", "--tcp", "80", code=2)
+    assert sentence.startswith("dropped on bridge br-office: router edge (")
+    assert sentence.endswith("lets nothing pass to 10.1.0.1")
 
 
 @pytest.mark.parametrize(
@@ -250,7 +252,8 @@ def test_a_query_does_not_reach_a_frozen_service(office: Stack) -> None:
         assert not resolves("plain", "plain.flat.internal", "10.2.0.254")
         for arguments in (("10.2.0.254", "--udp", "53"), ("--udp", "67")):
             sentence = first_line(office, "plain", *arguments, code=2)
-            assert sentence.startswith("lost at port ") and "reaches" not in sentence
+            assert sentence.startswith("lost at the port of the DHCP and DNS service")
+            assert "reaches" not in sentence
         assert "reaches" in first_line(office, "open", "10.1.0.1", "--udp", "53")
     finally:
         os.kill(pid, signal.SIGCONT)

@@ -94,7 +94,7 @@ def test_without_to_the_headers_decide(edge: tuple[Stack, Path]) -> None:
     line = EDGE.splitlines().index("  - {ends: [wan, br-e]}") + 1
     node = EDGE.splitlines().index("  wan: {kind: uplink, interface: wan-out, network: lan}") + 1
     assert tagged["sentence"] in [
-        f"dropped in classify of br-e: no network comes in by wan with VLAN tag 7 ({file}:{one})"
+        f"dropped on bridge br-e: no network comes in by wan with VLAN tag 7 ({file}:{one})"
         for one in (line, node)
     ]
 

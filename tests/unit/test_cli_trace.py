@@ -10,7 +10,7 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served
 from vswitchctl.errors import UserError
-from vswitchctl.model.trace import DroppedPacket, Hop, LiveQuery, TraceRequest, TraceView, Way
+from vswitchctl.model.trace import DroppedPacket, Hop, LiveQuery, Stage, TraceRequest, TraceView, Way
 
 
 def view(delivered: bool) -> TraceView:
@@ -27,7 +27,7 @@ def view(delivered: bool) -> TraceView:
 
 def test_the_sentence_comes_first_and_the_deciding_flow_is_marked(cli: CommandLine, api: Served) -> None:
     api.service.trace_views["a"] = view(delivered=False)
-    result = cli.run("trace", "a", "b", "--tcp", "80", "--ip", "6", "--packet", "nw_ttl=1")
+    result = cli.run("trace", "a", "b", "--tcp", "80", "--ip", "6", "--packet", "nw_ttl=1", "--verbose")
     assert result.code == 2
     lines = result.out.splitlines()
     assert lines[0] == "blocked by acl web rule 3 (web.yaml:31)"
@@ -36,6 +36,27 @@ def test_the_sentence_comes_first_and_the_deciding_flow_is_marked(cli: CommandLi
     assert lines[-1].endswith("t/acls/web rule 3 (web.yaml:31)")
     (asked,) = api.service.traced
     assert asked == TraceRequest(source="a", to="b", protocol="tcp", port=80, version=6, packet="nw_ttl=1")
+
+
+def test_the_stages_come_first_and_the_verdict_last(cli: CommandLine, api: Served) -> None:
+    blocked = view(delivered=False)
+    stages = (Stage(kind="source", text="a sends"), Stage(kind="inbound-acl", text="blocked", stops=True))
+    forth = blocked.forth.model_copy(update={"stages": stages})
+    api.service.trace_views["a"] = blocked.model_copy(update={"forth": forth})
+    result = cli.run("trace", "a", "b")
+    assert result.code == 2
+    assert result.out.splitlines() == [
+        "source         a sends",
+        "inbound ACL    blocked",
+        "",
+        blocked.sentence,
+    ]
+    assert "acl_to" in cli.run("trace", "a", "b", "-v").out
+
+
+def test_the_flows_are_printed_if_an_older_daemon_sends_no_stages(cli: CommandLine, api: Served) -> None:
+    api.service.trace_views["a"] = view(delivered=False)
+    assert cli.run("trace", "a", "b").out == cli.run("trace", "a", "b", "--verbose").out
 
 
 def test_what_arrives_exits_with_0_and_json_is_the_view(cli: CommandLine, api: Served) -> None:

@@ -69,11 +69,11 @@ FORGOTTEN = ("controller(userdata=76.08)",)
          "blocked at web:eth0: of a connection that is invalid (t.yaml:9); if its other direction passes"
          " elsewhere, rules with 'stateful: false' allow it", 1),
         ((step(0, priority=None),),
-         "dropped in classify of br: no network comes in by a:eth0 without a VLAN tag", 0),
+         "dropped on bridge br: no network comes in by a:eth0 without a VLAN tag", 0),
         ((step(80, priority=None),),
-         "dropped in l2_lookup of br: network lan has no endpoint with MAC 02:00:00:00:00:01", 0),
-        ((step(110, priority=None, cookie=0),), "dropped in qos_to of br: no flow there matches it", 0),
-        ((step(90, WEB),), "dropped in ct_to of br by web:eth0 (t.yaml:9)", 0),
+         "dropped on bridge br: network lan has no endpoint with MAC 02:00:00:00:00:01", 0),
+        ((step(110, priority=None, cookie=0),), "dropped on bridge br: no flow matches it", 0),
+        ((step(90, WEB),), "dropped on bridge br: a flow for web:eth0 (t.yaml:9) drops it", 0),
         ((step(90, bridge="theirs"),), "dropped on bridge theirs, which is not of vswitchctl", 0),
     ],
 )  # fmt: skip

@@ -95,7 +95,8 @@ def test_a_guest_is_in_the_network_that_its_nic_names(host: Hypervisor, stack: H
     assert address(stack, "a2", B) == other
     traced = stack.cli("trace", "ns1", "a1", code=2)
     assert "blocked by acl closed rule 1" in traced
-    assert "topology.yaml:11" in traced  # its port group, which admitted it
+    flows = stack.cli("trace", "ns1", "a1", "--verbose", code=2)
+    assert "topology.yaml:11" in flows  # its port group, which admitted it
 
     stack.cli("destroy", "site", "--yes")
     assert set(networks(host)) == {"web"}

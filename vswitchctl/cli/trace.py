@@ -1,23 +1,30 @@
-"""trace: the path of a packet between two ends, and of its reply, and the rule that decides."""
+"""The command `trace`, which shows the path of a packet and its reply, and the rule that decides."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import print_json, print_lines, print_table, print_text
+from vswitchctl.cli.common.output import print_json
 from vswitchctl.cli.trace_live import BLOCKED, watch
+from vswitchctl.cli.trace_text import print_flows, print_stages
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.model.trace import Hop, LiveQuery, Protocol, Way
+    from vswitchctl.model.trace import LiveQuery, Protocol
 
-COLUMNS = ("", "BRIDGE", "TABLE", "FLOW", "FOR")
 
-Port = Annotated[int | None, typer.Option(min=0, max=65535, show_default=False)]
+def _port_option(protocol: str) -> Any:
+    return typer.Option(
+        min=0,
+        max=65535,
+        metavar="PORT",
+        show_default=False,
+        help=f"Trace {protocol} to this destination port.",
+    )
 
 
 def trace(
@@ -26,7 +33,8 @@ def trace(
         str | None,
         typer.Argument(
             metavar="FROM",
-            help="An end ('web1:eth0') or its node, an uplink, a Linux bridge, a device, a bridge.",
+            help="Where the packet enters: an endpoint (web1:eth0) or its node, a VM as NETWORK/DOMAIN, "
+            "an uplink, a Linux bridge, a network device, or a bridge together with in_port in --packet.",
             autocompletion=complete.ends,
         ),
     ] = None,
@@ -34,51 +42,88 @@ def trace(
         str | None,
         typer.Argument(
             metavar="[TO]",
-            help="An end or an IP address; without, the packet's headers decide.",
+            help="The destination: an endpoint or its node, a VM as NETWORK/DOMAIN, or an IP address. "
+            "Default: the destination in --packet.",
             autocompletion=complete.ends,
         ),
     ] = None,
-    tcp: Port = None,
-    udp: Port = None,
-    sctp: Port = None,
-    icmp: Annotated[bool, typer.Option("--icmp", help="An echo request; the default.")] = False,
-    frame: Annotated[bool, typer.Option("--any", help="A frame of an unknown EtherType.")] = False,
-    version: Annotated[int | None, typer.Option("--ip", min=4, max=6, help="4 or 6.")] = None,
+    tcp: Annotated[int | None, _port_option("a TCP packet")] = None,
+    udp: Annotated[int | None, _port_option("a UDP packet")] = None,
+    sctp: Annotated[int | None, _port_option("an SCTP packet")] = None,
+    icmp: Annotated[
+        bool, typer.Option("--icmp", help="Trace an ICMP echo request (ping). This is the default.")
+    ] = False,
+    frame: Annotated[bool, typer.Option("--any", help="Trace an Ethernet frame that is not IP.")] = False,
+    version: Annotated[
+        int | None,
+        typer.Option(
+            "--ip",
+            min=4,
+            max=6,
+            metavar="VERSION",
+            help="The IP version, 4 or 6. Default: 4 if both endpoints have an IPv4 address.",
+        ),
+    ] = None,
     source_port: Annotated[
-        int, typer.Option(min=0, max=65535, help="That of a connection under way has its state looked up.")
+        int,
+        typer.Option(
+            min=0,
+            max=65535,
+            metavar="PORT",
+            help="The source port. Give the port of an open connection to trace a packet of that connection.",
+        ),
     ] = 50000,
     size: Annotated[
-        int, typer.Option(min=0, max=65535, metavar="OCTETS", help="How long the IP packet is; 0: short.")
+        int,
+        typer.Option(
+            min=0, max=65535, metavar="BYTES", help="The length of the IP packet. 0 means a short packet."
+        ),
     ] = 0,
     packet: Annotated[
         str,
-        typer.Option("--packet", metavar="FIELDS", help="Headers that are other: 'tcp,ip_src=10.1.0.66'."),
+        typer.Option(
+            "--packet",
+            metavar="FIELDS",
+            help="Set header fields, such as 'tcp,ip_src=10.1.0.66'. With --live, show only such packets.",
+        ),
     ] = "",
     established: Annotated[
-        bool, typer.Option("--established", help="Of an established connection, from the end that opened it.")
+        bool,
+        typer.Option("--established", help="Trace a packet of an established connection that FROM opened."),
     ] = False,
     ct_state: Annotated[
-        str, typer.Option("--ct-state", metavar="STATE", help="What conntrack says of it: 'est|rpl'.")
+        str,
+        typer.Option(
+            "--ct-state",
+            metavar="STATE",
+            help="Assume this connection tracking state, for example 'est|rpl'.",
+        ),
     ] = "",
     connection: Annotated[
         str,
         typer.Option(
             "--connection",
             metavar="FIELDS",
-            help="What opened the connection that it is of; or, of an ICMP error, is about.",
+            help="The header fields of the packet that opened the connection. "
+            "For an ICMP error, give the connection that the error is about.",
         ),
     ] = "",
     live: Annotated[
-        bool, typer.Option("--live", help="Packets that are dropped now, of these or of all, and why.")
+        bool,
+        typer.Option("--live", help="Show the real packets that are being dropped now, and the reasons."),
     ] = False,
     count: Annotated[
         int | None,
-        typer.Option(min=1, max=100_000, help="With --live: maximum number of kinds of packets."),
+        typer.Option(min=1, max=100_000, help="With --live, stop after this many kinds of packets."),
     ] = None,
     timeout: Annotated[
         float | None,
         typer.Option(
-            "--timeout", min=0.1, max=3600, metavar="SECONDS", help="With --live: for so long; 10 without."
+            "--timeout",
+            min=0.1,
+            max=3600,
+            metavar="SECONDS",
+            help="With --live, stop after this many seconds. Default: 10.",
         ),
     ] = None,
     host: Annotated[
@@ -86,16 +131,21 @@ def trace(
         typer.Option(
             "--host",
             metavar="HOST",
-            help="Ask this host's daemon. With --live, watch only this host.",
+            help="Send the request to this host's daemon. With --live, watch only this host.",
             autocompletion=complete.hosts,
         ),
     ] = None,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="Print the matching OpenFlow flows instead of the stages.")
+    ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Trace a packet and its reply through the switch: every flow on the way, and the one that decides.
+    """Show whether a packet and its reply would arrive, and which rule decides.
 
-    Exits with 2 where it does not arrive, or its answer does not; with --live, where something was dropped.
-    This includes a packet that is lost because of a fault, such as an uplink without a carrier.
+    The command prints one line for each stage of the packet's path, and then the verdict. It sends no packet.
+
+    The exit code is 2 if the packet or its reply is dropped, or is lost because of a fault such as an uplink
+    without a carrier. With --live, the exit code is 2 if any packet was dropped.
     """
     from vswitchctl.model.trace import TraceRequest, TraceView
 
@@ -119,11 +169,10 @@ def trace(
         view = client.one("POST", "/trace", TraceView, request)
     if json:
         print_json(view)
+    elif verbose:
+        print_flows(view)
     else:
-        print_text(view.sentence)
-        for title, way in (("there", view.forth), ("back", view.back)):
-            if way is not None and way.hops:
-                _print_way(title, way)
+        print_stages(view)
     if not view.delivered:
         raise typer.Exit(BLOCKED)
 
@@ -156,32 +205,3 @@ def _live_query(ctx: typer.Context, source: str | None, to: str | None, packet: 
         raise UserError("--live looks for packets by --packet alone", "as --packet tcp,tcp_dst=80")
     seconds = ctx.params["timeout"] or LIVE_SECONDS
     return LiveQuery(source=source, to=to, packet=packet, count=ctx.params["count"], timeout=seconds)
-
-
-def _print_way(title: str, way: Way) -> None:
-    """Flows that pass everything on are many and say little: they are in --json."""
-    print_lines(("", f"{title}: {way.packet}"))
-    print_table(
-        COLUMNS,
-        (
-            (
-                "►" if number == way.decided else "",
-                hop.bridge,
-                hop.table,
-                hop.words,
-                _reason(hop),
-            )
-            for number, hop in enumerate(way.hops)
-            if hop.match or number == way.decided or number == len(way.hops) - 1
-        ),
-    )
-
-
-def _reason(hop: Hop) -> str:
-    """'web-acl/acls/web rule 3 (web.yaml:31)'."""
-    return " ".join(
-        filter(
-            None,
-            (hop.entity, f"rule {hop.rule}" if hop.rule else "", f"({hop.source})" if hop.source else ""),
-        )
-    )

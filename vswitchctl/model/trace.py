@@ -76,6 +76,30 @@ class FaultView(OnHost):
     remedy: str = ""
 
 
+StageKind = Literal[
+    "source", "port-security", "limit", "outbound-acl", "router", "nat", "switch", "link", "vlan", "tunnel",
+    "inbound-acl", "foreign-flow", "fault", "destination",
+]  # fmt: skip
+
+
+class Stage(View):
+    """One stage of a packet's path, such as an ACL, a router or a tunnel."""
+
+    kind: StageKind
+    text: str = Field(description="What happens to the packet in this stage, in plain words.")
+    stops: bool = Field(False, description="True if the packet does not get past this stage.")
+    host: str = Field("", description="The host on which the stage begins.")
+    bridge: str = Field("", description="The bridge on which the stage begins.")
+    to_host: str = Field("", description="The host to which a link, a VLAN or a tunnel carries the packet.")
+    entity: str = Field("", description="The entity that decides, as 'topology/kind/name'.")
+    rule: int = Field(0, description="The number of the entity's deciding rule or route, or 0.")
+    source: str | None = Field(None, description="The 'file:line' of the rule, or else of the entity.")
+    vlan: int | None = Field(None, description="The VLAN ID with which the packet is tagged.")
+    vni: int | None = Field(None, description="The network identifier in a tunnel.")
+    before: str = Field("", description="The address before NAT. It includes the port if the port changes.")
+    after: str = Field("", description="The address after NAT, in the same form.")
+
+
 class Way(View):
     """One direction. decided: which of the hops decided, from 0; None where none did."""
 
@@ -90,6 +114,9 @@ class Way(View):
     fault: FaultView | None = Field(None, description="The fault that loses the packet, if there is one.")
     unresolved: tuple[str, ...] = Field(
         (), description="Addresses on the path whose MAC address the switch has not learned yet."
+    )
+    stages: tuple[Stage, ...] = Field(
+        (), description="A summary of the path, up to the destination or the stage that stops the packet."
     )
 
 

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
+from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.model.health import HealthView
 from vswitchctl.model.nat import FLOATING_RULE, SOURCE_RULE
 from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import Uplink
 from vswitchctl.model.trace import FaultView
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.tables import MTU, ROUTE
@@ -23,11 +25,16 @@ from vswitchctl.tracing.walk import Exit, Walk
 
 
 class Loss(NamedTuple):
-    """A fault that loses a packet. `step` is the last step that the packet passes, or -1 for none."""
+    """A fault that loses a packet.
+
+    `step` is the last step that the packet passes, or -1 for none. `far_bridge` is set if the packet is lost
+    on its way to another bridge.
+    """
 
     fault: HealthView
     step: int
     place: str
+    far_bridge: str = ""
 
     @property
     def sentence(self) -> str:
@@ -77,15 +84,31 @@ class Losses:
             if (crossing := walk.crossings.get(step)) is not None:
                 exit_, bridge, port = crossing
                 network = self._network(exit_)
-                yield from self._at_port(exit_.bridge, exit_.port, exit_.step, network, self._host(bridge))
-                yield from self._at_port(bridge, port, exit_.step, network, self._host(exit_.bridge))
+                losses = chain(
+                    self._at_port(exit_.bridge, exit_.port, exit_.step, network, self._host(bridge)),
+                    self._at_port(bridge, port, exit_.step, network, self._host(exit_.bridge)),
+                )
+                yield from (loss._replace(far_bridge=bridge) for loss in losses)
             if step in opened:
                 yield from self._at_nat(step)
 
     def _at_port(self, bridge: str, port: int, step: int, network: str, peer: str = "") -> Iterator[Loss]:
         name = self._hosts.names.port_names.get((bridge, port), "")
         for fault in self._matching(self._faults(bridge).at_port.get((bridge, name), ()), network, peer):
-            yield Loss(fault, step, f"at port {name} of {bridge}")
+            yield Loss(fault, step, self._port_words(bridge, port, name))
+
+    def _port_words(self, bridge: str, port: int, device: str) -> str:
+        """Name a port by what is behind it, because most device names are generated. An uplink's is not."""
+        names = self._hosts.names
+        if (bridge, port) in names.tunnels:
+            return f"in the tunnel between {bridge} and {names.tunnels[bridge, port]}"
+        if (bridge, port) in names.services:
+            return f"at the port of the DHCP and DNS service on {bridge}"
+        end = names.behind.get((bridge, port))
+        node = self._source.topology.nodes.get(end or "")
+        if end is None or (isinstance(node, Uplink) and device in node.interfaces):
+            return f"at port {device} of {bridge}"
+        return f"at the port of {end} on {bridge}"
 
     def _at_next_hop(self, exit_: Exit) -> Iterator[Loss]:
         blocks = self._faults(exit_.bridge).at_next_hop

@@ -223,6 +223,7 @@ class Walker:
     def _leave(self, output: Output, traced: Traced, offset: int) -> bool:
         """Follow an output over its link; False where nothing is behind the port."""
         port = output.bridge, output.port
+        self._walk.outputs[offset + output.step] = output
         end = self._names.behind.get(port) or self._names.services.get(port)
         if end is None:
             return False

@@ -16,7 +16,7 @@ from vswitchctl.flows.packet_fields import Headers, headers_of, protocol_word
 from vswitchctl.model.health import ReadHealth
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.model.trace import TraceRequest, TraceView, Way
+from vswitchctl.model.trace import Stage, TraceRequest, TraceView, Way
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.loop import Loop
@@ -43,6 +43,9 @@ from vswitchctl.tracing.packet import (
 from vswitchctl.tracing.path import Appctl, Walker, of_answer
 from vswitchctl.tracing.service_packets import as_dhcp_request, is_served, reply_addresses
 from vswitchctl.tracing.site_faults import HostDown, SiteFaults
+from vswitchctl.tracing.stages.context import Context
+from vswitchctl.tracing.stages.packet_words import describe_packet
+from vswitchctl.tracing.stages.summary import stages_of
 from vswitchctl.tracing.verdict import Destination, Judge
 from vswitchctl.tracing.walk import Walk
 
@@ -124,7 +127,9 @@ def _served(hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, w
     served = is_served(packet.fields)
     if not served:
         sentence = f"dropped by the service of network {source.network}: it accepts only DHCP, DNS and ping"
-        forth = forth.model_copy(update={"verdict": "dropped", "sentence": sentence})
+        refusal = forth.stages[-1].model_copy(update={"text": sentence, "stops": True})
+        stages = (*forth.stages[:-1], refusal)
+        forth = forth.model_copy(update={"verdict": "dropped", "sentence": sentence, "stages": stages})
     if not served or not packet.has_answer:
         return TraceView(source=source.end, to=to, sentence=forth.sentence, delivered=served, forth=forth)
     end = service_end(source.network)
@@ -198,6 +203,7 @@ def _way(
         raise stopped_hosts[0]
     cut_off = set(hosts.names.tunnels.values())
     arrived = sorted(end for end in walk.reached if losses.before_end(end) is None)
+    ends = tuple(end for end in arrived if end not in cut_off)
     reached = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
     if decision.loss is not None:
         reached = decision.loss.step
@@ -209,13 +215,14 @@ def _way(
         sentence=decision.sentence,
         hops=tuple(judge.hop(walk.steps[number]) for number in shown),
         decided=shown.index(decision.decided) if decision.decided in shown else None,
-        reached=tuple(end for end in arrived if end not in cut_off),
+        reached=ends,
         states=tuple(
             f"zone {lookup.zone}: {lookup.state}" + (" (as it is)" if lookup.known else "")
             for lookup in walk.asked
         ),
         fault=None if decision.loss is None else fault_view(decision.loss.fault),
         unresolved=tuple(dict.fromkeys(walk.unresolved)),
+        stages=stages_of(Context(hosts, judge, source, packet, walk, decision), to, goal, ends),
     )
     return way, walk
 
@@ -344,7 +351,16 @@ def _goal(source: Sender, to: Sender | None) -> Destination:
 
 def _not_ours(source: Sender, to: Sender, packet: Packet) -> TraceView:
     sentence = f"{source.end} and {to.end} are behind Linux bridge {to.via}, which asks no flow"
+    delivery = f"Linux bridge {to.via} delivers the packet to {to.end} without Open vSwitch"
     way = Way(
-        packet=flow_text(packet.fields), bridge=source.via, verdict="delivered", sentence=sentence, hops=()
+        packet=flow_text(packet.fields),
+        bridge=source.via,
+        verdict="delivered",
+        sentence=sentence,
+        hops=(),
+        stages=(
+            Stage(kind="source", text=f"{source.end} sends {describe_packet(packet)}", bridge=source.via),
+            Stage(kind="destination", text=delivery, bridge=source.via),
+        ),
     )
     return TraceView(source=source.end, to=to.end, sentence=sentence, delivered=True, forth=way)

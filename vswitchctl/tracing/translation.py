@@ -37,14 +37,17 @@ class Translation(NamedTuple):
     is_new: bool = False
 
     @property
+    def addresses(self) -> tuple[str, str]:
+        """Return the addresses before and after the translation, with the ports if the port changes."""
+        if self.before[1] == self.after[1]:
+            return self.before[0], self.after[0]
+        return _joined(*self.before), _joined(*self.after)
+
+    @property
     def text(self) -> str:
-        """'source 10.1.0.11 becomes 198.51.100.11'."""
-        (address, port), (other, other_port) = self.before, self.after
-        changed = port != other_port
-        end = {"src": "source", "dst": "destination"}[self.side]
-        return f"{end} {_joined(address, port if changed else '')} becomes " + _joined(
-            other, other_port if changed else ""
-        )
+        """Return a phrase such as 'source 10.1.0.11 becomes 198.51.100.11'."""
+        before, after = self.addresses
+        return f"{'source' if self.side == 'src' else 'destination'} {before} becomes {after}"
 
 
 def _joined(address: str, port: str) -> str:

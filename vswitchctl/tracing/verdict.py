@@ -23,6 +23,7 @@ from vswitchctl.pipeline.tables import (
     COMMIT_TO,
     CT_FROM,
     CT_TO,
+    FLOATING,
     FLOATING_KNOWN,
     FLOOD,
     L2_LOOKUP,
@@ -30,6 +31,7 @@ from vswitchctl.pipeline.tables import (
     NAT_IN,
     NAT_IN_DONE,
     NAT_OUT_DONE,
+    NEIGHBOUR,
     OUTPUT,
     PORT_SECURITY,
     ROUTE,
@@ -61,12 +63,13 @@ _REJECTS = re.compile(
 
 
 class Decision(NamedTuple):
-    """decided: the number of the step that decided, if any."""
+    """A verdict. `decided` is the step that decided, if any. `reason` says why that step drops the packet."""
 
     verdict: Verdict
     sentence: str
     decided: int | None
     loss: Loss | None = None
+    reason: str = ""
 
 
 class Destination(NamedTuple):
@@ -118,7 +121,7 @@ class Judge:
         reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
         if reached:
             target = _spoken(reached) if goal.anything or goal.floating else to
-            sentence = f"{_end_words(source.end)} reaches {target}"
+            sentence = f"{end_words(source.end)} reaches {target}"
             if goal.floating and walk.unresolved:
                 sentence = f"{source.end} can reach {' or '.join(sorted(reached))}"
             elif goal.floating:
@@ -134,10 +137,11 @@ class Judge:
             last = max(walk.ends, key=lambda one: _weight(walk.steps[one]))
             bridge = walk.steps[last].bridge
             if bridge not in self._names.bridges:
-                return Decision("dropped", f"dropped on bridge {bridge}, which is not of vswitchctl", last)
+                sentence = f"dropped on bridge {bridge}, which is not of vswitchctl"
+                return Decision("dropped", sentence, last, reason="vswitchctl does not manage this bridge")
             decision = self._ended(walk, last, packet, source)
             return decision._replace(sentence=prefix + decision.sentence)
-        others = ", ".join(map(_end_words, sorted(walk.reached)))
+        others = ", ".join(map(end_words, sorted(walk.reached)))
         sentence = f"it goes to {others}, and not to {to}" if others else f"it does not reach {to}"
         return Decision("elsewhere", prefix + sentence, max(walk.reached.values(), default=0))
 
@@ -188,39 +192,48 @@ class Judge:
         step = walk.steps[last]
         if last in walk.mirror_ports:
             return Decision("dropped", _mirror_sentence(walk.mirror_ports[last], step.bridge), None)
+        if is_foreign(step):
+            reason = "a flow that vswitchctl did not install drops the packet"
+            return Decision("dropped", f"dropped on bridge {step.bridge}: {reason}", last, reason=reason)
         if step.table in POLICY:
             return self._by_policy(walk, last)
         if step.table == MTU.id:
             return self._too_large(walk, last, source)
         if step.table in (PORT_SECURITY.id, SOURCE_ADDRESS.id):
             sender, refused = refusal(step, packet.fields, source)
-            return Decision(
-                "dropped", f"dropped by port security: {sender.end} {refused}{self._line(sender.owner)}", last
-            )
-        place = f"in {table_word(step.table)} of {step.bridge}"
+            reason = f"{sender.end} {refused}{self._line(sender.owner)}"
+            return Decision("dropped", f"dropped by port security: {reason}", last, reason=reason)
+        reason = self._drop_reason(walk, last, packet, source)
+        return Decision("dropped", f"dropped on bridge {step.bridge}: {reason}", last, reason=reason)
+
+    def _drop_reason(self, walk: Walk, last: int, packet: Packet, source: Sender) -> str:
+        """Return the reason for a drop that neither an ACL nor port security has caused."""
+        step = walk.steps[last]
         cause = self.owner(step)
         if step.table == CLASSIFY.id:
             tag = packet.fields.get("dl_vlan")
             so = f"by {source.end} with VLAN tag {tag}" if tag else f"by {source.end} without a VLAN tag"
-            reason = f": no network comes in {so}{self._line(source.owner)}"
+            reason = f"no network comes in {so}{self._line(source.owner)}"
         elif step.table in (L2_LOOKUP.id, FLOOD.id):
             mac = packet.fields.get("dl_dst", "")
             network = f"network {source.network}" if source.network else "its network"
-            reason = f": {network} has no endpoint with MAC {mac}"
+            reason = f"{network} has no endpoint with MAC {mac}"
         elif step.table == ROUTE.id:
             name = router_of(source.topology).get(source.network, "")
             router = self.rule_words(Owner(source.topology.name, f"routers/{name}"), 0)
             to = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
-            reason = f": {router} lets nothing pass to {to}"
+            reason = f"{router} lets nothing pass to {to}"
         elif step.table in (NAT_IN.id, NAT_IN_DONE.id, NAT_OUT_DONE.id) and cause:
-            reason = f": {self._untranslated(step, *cause)}"
+            reason = self._untranslated(step, *cause)
         elif step.table == FLOATING_KNOWN.id:
-            reason = f": {self._unheard(walk, last, packet)}"
+            reason = self._unheard(walk, last, packet)
         elif step.table == OUTPUT.id and "dl_dst=" in step.match:
-            reason = ": it looks like a tunnel packet for this host, which no network may carry"
+            reason = "it looks like a tunnel packet for this host, which no network may carry"
+        elif step.table in (NEIGHBOUR.id, FLOATING.id):
+            reason = "no interface in the destination network has the destination address"
         else:
-            reason = f" by {self.rule_words(*cause)}" if cause else ": no flow there matches it"
-        return Decision("dropped", f"dropped {place}{reason}", last)
+            reason = f"a flow for {self.rule_words(*cause)} drops it" if cause else "no flow matches it"
+        return reason
 
     def _untranslated(self, step: TraceStep, owner: Owner, rule: int) -> str:
         """Return the reason why a NAT table dropped the packet."""
@@ -298,6 +311,11 @@ MOST_SPOKEN = 6
 """Ends of a flood that a sentence names."""
 
 
+def is_foreign(step: TraceStep) -> bool:
+    """Check whether a step matched a flow that vswitchctl did not install."""
+    return step.priority is not None and not cookies.is_ours(step.cookie)
+
+
 def _mirror_sentence(port: str, bridge: str) -> str:
     return (
         f"dropped because port {port} of {bridge} is the output port of a mirror that vswitchctl did not "
@@ -305,13 +323,14 @@ def _mirror_sentence(port: str, bridge: str) -> str:
     )
 
 
-def _end_words(end: str) -> str:
+def end_words(end: str) -> str:
+    """Return the name of an endpoint, or a description if it is the service of a network."""
     network, is_service, _ = end.partition("::")
     return f"the DHCP and DNS service of network {network}" if is_service else end
 
 
 def _spoken(ends: Set[str]) -> str:
-    names = [_end_words(end) for end in sorted(ends)]
+    names = [end_words(end) for end in sorted(ends)]
     suffix = f" and {len(names) - MOST_SPOKEN} more" if len(names) > MOST_SPOKEN else ""
     return ", ".join(names[:MOST_SPOKEN]) + suffix
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from vswitchctl.pipeline.registers import Bits
-from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.pipeline.trace_text import Output, TraceStep
 from vswitchctl.tracing.translation import Translation
 
 
@@ -61,6 +61,8 @@ class Walk:
 
     `unresolved` describes each address whose MAC address the switch has not learned yet. `mirror_ports` names
     the output port of a mirror for each step at which such a port drops the packet.
+
+    `outputs` has the port, the VLAN tag and the VNI for each step that sends the packet out of a bridge.
     """
 
     steps: list[TraceStep] = field(default_factory=list)
@@ -76,6 +78,7 @@ class Walk:
     crossings: dict[int, Crossing] = field(default_factory=dict)
     unresolved: list[str] = field(default_factory=list)
     mirror_ports: dict[int, str] = field(default_factory=dict)
+    outputs: dict[int, Output] = field(default_factory=dict)
 
     def way_to(self, step: int) -> list[int]:
         """The steps up to this one, in order."""

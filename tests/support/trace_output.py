@@ -1,0 +1,11 @@
+"""Parses the default output of `vswitchctl trace`."""
+
+from __future__ import annotations
+
+import re
+
+
+def stage_lines(output: str) -> list[tuple[str, str]]:
+    """Return the label and the text of each stage. The last line is the verdict, and is left out."""
+    matches = (re.fullmatch(r"(\w+(?: \w+)?)  +(.*)", line) for line in output.splitlines()[:-1])
+    return [(match[1], match[2]) for match in matches if match]

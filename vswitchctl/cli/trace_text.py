@@ -1,0 +1,84 @@
+"""Print the result of a trace: one line for each stage, or the tables of the flows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from vswitchctl.cli.common.output import print_lines, print_table, print_text
+
+if TYPE_CHECKING:
+    from vswitchctl.model.trace import Hop, Stage, TraceView, Way
+
+COLUMNS: Final = ("", "BRIDGE", "TABLE", "FLOW", "FOR")
+
+LABELS: Final = {
+    "port-security": "port security",
+    "outbound-acl": "outbound ACL",
+    "inbound-acl": "inbound ACL",
+    "foreign-flow": "foreign flow",
+    "limit": "rate limit",
+    "nat": "NAT",
+    "vlan": "VLAN",
+}
+"""The label for each kind of stage whose label differs from the kind."""
+
+LABEL_WIDTH: Final = max(map(len, LABELS.values()))
+
+
+def print_stages(view: TraceView) -> None:
+    """Print one line for each stage, and then the verdict. The reply gets one line unless it fails."""
+    if not view.forth.stages:  # A daemon of an earlier release reports only the flows.
+        print_flows(view)
+        return
+    lines = [_stage_line(stage) for stage in view.forth.stages]
+    if view.back is not None and view.back.verdict == "delivered":
+        translations = "".join(f"; {stage.text}" for stage in view.back.stages if stage.kind == "nat")
+        lines.append(_line("reply", f"the reply reaches {view.source}{translations}"))
+    elif view.back is not None:
+        lines += ["", "The reply does not arrive:", *map(_stage_line, view.back.stages)]
+    print_lines((*lines, "", view.sentence))
+
+
+def _stage_line(stage: Stage) -> str:
+    return _line(LABELS.get(stage.kind, stage.kind), stage.text)
+
+
+def _line(label: str, text: str) -> str:
+    return f"{label:<{LABEL_WIDTH}}  {text}"
+
+
+def print_flows(view: TraceView) -> None:
+    """Print the verdict, and then a table of the matching flows for each direction."""
+    print_text(view.sentence)
+    for title, way in (("there", view.forth), ("back", view.back)):
+        if way is not None and way.hops:
+            _print_way(title, way)
+
+
+def _print_way(title: str, way: Way) -> None:
+    """Print the flows of one direction. Flows that only pass every packet on are left out."""
+    print_lines(("", f"{title}: {way.packet}"))
+    print_table(
+        COLUMNS,
+        (
+            (
+                "►" if number == way.decided else "",
+                hop.bridge,
+                hop.table,
+                hop.words,
+                _reason(hop),
+            )
+            for number, hop in enumerate(way.hops)
+            if hop.match or number == way.decided or number == len(way.hops) - 1
+        ),
+    )
+
+
+def _reason(hop: Hop) -> str:
+    """Return the origin of a flow, such as 'web-acl/acls/web rule 3 (web.yaml:31)'."""
+    return " ".join(
+        filter(
+            None,
+            (hop.entity, f"rule {hop.rule}" if hop.rule else "", f"({hop.source})" if hop.source else ""),
+        )
+    )

@@ -1,0 +1,49 @@
+"""Derive the stages of VLANs, tunnels and links between bridges from the steps of a trace."""
+
+from __future__ import annotations
+
+from vswitchctl.model.state import PortKey
+from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.trace import Stage
+from vswitchctl.tracing.stages.context import Context
+
+_ENCAPSULATIONS = {"vxlan": "VXLAN", "geneve": "Geneve"}
+
+
+def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
+    """Return the stage in which the output of a step carries the packet to another bridge."""
+    output, names = context.walk.outputs.get(number), context.hosts.names
+    if output is None or output.bridge == far_bridge:  # A VLAN interface's patch port stays on its bridge.
+        return None
+    port = output.bridge, output.port
+    path = f"from {context.place(output.bridge)} to {context.place(far_bridge)}"
+    to_host = context.host(far_bridge)
+    if port in names.tunnels:
+        kind = names.ports[PortKey(output.bridge, names.port_names[port])].type
+        text = f"{_ENCAPSULATIONS.get(kind, kind)} tunnel with VNI {output.vni} {path}"
+        return context.stage("tunnel", output.bridge, text, vni=output.vni, to_host=to_host)
+    uplink = context.topology.nodes.get(names.behind.get(port, ""))
+    if isinstance(uplink, Uplink):
+        lan = f"LAN {uplink.lan}" if uplink.lan else "the physical LAN"
+        text = f"{_tagging(output.vid)} on {lan} {path}"
+        return context.stage("vlan", output.bridge, text, vlan=output.vid, to_host=to_host)
+    text = f"{_tagging(output.vid)} on the link {path}"
+    return context.stage("link", output.bridge, text, vlan=output.vid, to_host=to_host)
+
+
+def exit_stage(context: Context, number: int, end: str) -> Stage | None:
+    """Return the stage in which the packet leaves the last bridge for an uplink or a Linux bridge."""
+    node, bridge = context.topology.nodes.get(end), context.walk.steps[number].bridge
+    if isinstance(node, LinuxBridge):
+        return context.stage("link", bridge, f"from {context.place(bridge)} to Linux bridge {end}")
+    if not isinstance(node, Uplink):
+        return None
+    output = context.walk.outputs.get(number)
+    # A packet for an unresolved next hop has no output yet, so its tag is the one that the uplink declares.
+    vlan = output.vid if output is not None else node.trunk.get(context.network(number))
+    text = f"{_tagging(vlan)} out of uplink {end} on {context.place(bridge)}"
+    return context.stage("vlan", bridge, text, vlan=vlan)
+
+
+def _tagging(vlan: int | None) -> str:
+    return "untagged" if vlan is None else f"VLAN {vlan}"

@@ -1,0 +1,80 @@
+"""Derive the stages of routers and NAT from the steps of a trace."""
+
+from __future__ import annotations
+
+from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.state import Owner
+from vswitchctl.model.trace import Stage
+from vswitchctl.pipeline.punt import Opcode
+from vswitchctl.pipeline.registers import PUNT_REASON, ROUTER
+from vswitchctl.pipeline.tables import ACL_SET_TO, CT_TO, FLOATING, MTU, NAT_IN, NEIGHBOUR, ROUTE
+from vswitchctl.tracing.stages.branch import leads_to
+from vswitchctl.tracing.stages.context import Context
+from vswitchctl.tracing.translation import Translation
+
+
+def router_stage(context: Context, steps: list[int]) -> Stage | None:
+    """Return the stage for the steps of one routing decision. The first step is the lookup of the route."""
+    walk, first = context.walk, steps[0]
+    if leads_to(walk.steps[first], NAT_IN):  # The NAT stage describes a packet for an outside address.
+        return None
+    name = context.names(first).routers.get(walk.register(ROUTER, first), "")
+    is_router = name in context.topology.routers
+    owner = (Owner(context.topology.name, f"routers/{name}"), 0) if is_router else None
+    router = (f"router {name}" if is_router else f"the gateway of network {name}") + context.line(owner)
+    if context.dropping_step in steps:
+        number = context.dropping_step
+        return context.stage_at("router", number, _refusal(context, number, router), owner)
+    if leads_to(walk.steps[first], ACL_SET_TO, CT_TO):
+        return context.stage_at("router", first, f"{router} replies to the echo request", owner)
+    last = [number for number in steps if walk.steps[number].table in (ROUTE.id, MTU.id)][-1]
+    networks = f"from network {context.network(walk.before[first])} to network {context.network(last)}"
+    cause = context.cause(last)
+    routes = context.topology.routers[name].routes if is_router else ()
+    if owner is None or cause is None or cause[0] != owner[0] or not 0 < cause[1] <= len(routes):
+        return context.stage_at("router", last, f"{router} routes the packet {networks}", owner)
+    route = routes[cause[1] - 1]
+    by_route = f"by its route to {route.to} via {route.via}{context.line(cause)}"
+    return context.stage_at("router", last, f"router {name} routes the packet {networks}, {by_route}", cause)
+
+
+def _refusal(context: Context, number: int, router: str) -> str:
+    """Explain why a step of a router drops the packet."""
+    step, address = context.walk.steps[number], _destination_at(context, number)
+    if step.table in (NEIGHBOUR.id, FLOATING.id):
+        return f"dropped: {router} knows no interface with {address} in network {context.network(number)}"
+    if step.table != ROUTE.id:
+        return context.decision.sentence if step.table == MTU.id else f"dropped: {context.decision.reason}"
+    if "nw_ttl=" in step.match:
+        return f"dropped: the packet's TTL expires at {router}"
+    if step.priority is None or context.walk.register(PUNT_REASON, number) & 0xFF == Opcode.NO_ROUTE:
+        return f"dropped: {router} has no route to {address}"
+    if f"={address}" in step.match and f"{ROUTER.field.name}=" in step.match:
+        return f"dropped: {address} is an address of {router}, which accepts only ping there"
+    side = "from this source address" if "_src=" in step.match else f"to {address}"
+    return f"dropped: {router} does not forward packets {side}"
+
+
+def _destination_at(context: Context, number: int) -> str:
+    """Return the packet's destination address at a step, which NAT may have changed."""
+    fields, steps = context.packet.fields, context.walk.way_to(number)
+    changed = [nat.after[0] for nat in context.walk.translations if nat.side == "dst" and nat.step in steps]
+    return changed[-1] if changed else fields.get("nw_dst") or fields.get("ipv6_dst", "")
+
+
+def nat_stage(context: Context, translation: Translation) -> Stage:
+    """Return the stage of an address translation."""
+    cause = context.cause(translation.step)
+    router = f"router {cause[0].entity.removeprefix('routers/')}" if cause else "the router"
+    rule = cause[1] if cause else 0
+    if not translation.is_new:
+        origin = f"by the connection's NAT entry in {router}"
+    elif FLOATING_RULE <= rule < SOURCE_RULE:
+        origin = f"by a {'port forward' if rule >= FORWARD_RULE else 'floating IP'} of {router}"
+    else:
+        origin = f"by the source NAT of {router}"
+    stage = context.stage_at(
+        "nat", translation.step, f"{translation.text}, {origin}{context.line(cause)}", cause
+    )
+    before, after = translation.addresses
+    return stage.model_copy(update={"before": before, "after": after})
