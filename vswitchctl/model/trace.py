@@ -18,7 +18,8 @@ class TraceRequest(RequestBody):
 
     source: str = Field(
         description="an end, 'web1:eth0'; maybe behind TOPOLOGY/; a node with one interface; an uplink;"
-        " a Linux bridge; a device that is a port; a bridge, with in_port in the packet"
+        " a VM as NETWORK/DOMAIN; a Linux bridge; a device that is a port;"
+        " a bridge, with in_port in the packet"
     )
     to: str | None = Field(
         None, description="an end, likewise, or an IP address; without, the packet's headers decide"

@@ -16,6 +16,7 @@ from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, lin
 from vswitchctl.topology.floating import floating_last
 from vswitchctl.topology.graph import forwarding, pair
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.tracing.vm_names import unknown_vm, vm_endpoints
 
 
 @dataclass(frozen=True)
@@ -166,7 +167,15 @@ def _port_of(names: HostNames, bridge: str, port: str) -> Sender:
 
 
 def _stored(names: HostNames, text: str) -> tuple[list[Stored], str]:
-    """'two-tenants/web1' -> its topology alone and its name."""
+    """Return the topologies in which to look for a name, and the name without 'TOPOLOGY/'.
+
+    For a VM that is named as NETWORK/DOMAIN, the result is its topology and its endpoint.
+    """
+    if vms := vm_endpoints(names.intent, text):
+        stored, end = _only(text, vms)
+        return [stored], end
+    if (error := unknown_vm(names.intent, text)) is not None:
+        raise error
     topology, slash, name = text.rpartition("/")
     return ([names.topology(topology)] if slash else list(names.intent.values())), name
 

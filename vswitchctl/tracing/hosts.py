@@ -24,6 +24,7 @@ from vswitchctl.model.trace import SwitchAnswers, SwitchCommand, SwitchCommands
 from vswitchctl.model.views import BridgeView, PortView, View
 from vswitchctl.pipeline.cookies import owners_of
 from vswitchctl.tracing.site_faults import SiteFaults
+from vswitchctl.tracing.vm_names import vm_endpoints
 
 API = "/api/v1"
 
@@ -184,7 +185,9 @@ def names_of(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNa
 
 
 def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return each node that a text such as 'web1:eth0' or 'TOPOLOGY/web1' can mean."""
+    """Return each node that a text such as 'web1:eth0', 'TOPOLOGY/web1' or 'NETWORK/DOMAIN' can mean."""
+    if vms := vm_endpoints(intent, text):
+        return [(stored, split_end(end)[0]) for stored, end in vms]
     topology, _, name = text.rpartition("/")
     node = split_end(name)[0]
     return [

@@ -1,0 +1,79 @@
+"""A trace can name a VM that joined a network as NETWORK/DOMAIN."""
+
+from __future__ import annotations
+
+import pytest
+
+from vswitchctl.errors import NotFound, UserError
+from vswitchctl.flows.names import HostNames
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.members import Member
+from vswitchctl.model.state import OvsPortSpec, Owner, PortKey
+from vswitchctl.model.topology import Topology, link_name
+from vswitchctl.topology.members import with_members
+from vswitchctl.tracing.entry import find_entry, find_sender
+from vswitchctl.tracing.hosts import named_nodes
+
+WEB, DB, OTHER = (f"52:54:00:00:00:0{number}" for number in (1, 2, 3))
+
+
+def site(name: str) -> Stored:
+    """Return a topology in which the VM web1 has NICs in two networks, and blue has its own web1."""
+    tenants = {"web": "red", "db": "red", "guests": "blue"}
+    topology = Topology.model_validate(
+        {
+            "name": name,
+            "tenants": {"red": {}, "blue": {}},
+            "networks": {network: {"tenant": tenant, "libvirt": True} for network, tenant in tenants.items()},
+            "nodes": {f"br-{name}": {"kind": "bridge"}},
+        }
+    )
+    nics = (("web", "uuid-1", WEB), ("db", "uuid-1", DB), ("guests", "uuid-2", OTHER))
+    members = tuple(
+        Member("hv1", name, network, "", domain, "web1", mac, "", "", number, number, number)
+        for number, (network, domain, mac) in enumerate(nics, 1)
+    )
+    return with_members(Stored(topology, 1, {}), members)
+
+
+def names(*topologies: str) -> HostNames:
+    intent = {name: site(name) for name in topologies}
+    ports = {
+        PortKey(f"br-{name}", link.ends[0]): OvsPortSpec(Owner(name, f"links/{link_name(link)}"))
+        for name, stored in intent.items()
+        for link in stored.topology.links
+    }
+    return HostNames(intent, {}, ports, {key: number for number, key in enumerate(ports, 1)})
+
+
+@pytest.mark.parametrize(
+    ("text", "end"),
+    [
+        ("web/web1", f"web1:{WEB}"),
+        ("db/web1", f"web1:{DB}"),
+        ("site/db/web1", f"web1:{DB}"),
+        (f"web/web1:{WEB}", f"web1:{WEB}"),
+        ("guests/web1", f"web1-blue:{OTHER}"),
+        ("site/web1-blue", f"web1-blue:{OTHER}"),
+    ],
+)
+def test_the_network_selects_the_vm_and_its_nic(text: str, end: str) -> None:
+    host = names("site")
+    assert find_sender(host, text).end == find_entry(host, text).end == end
+    assert [node for _, node in named_nodes(host.intent, text)] == [end.partition(":")[0]]
+
+
+def test_a_topology_wins_over_a_network_of_the_same_name() -> None:
+    assert find_sender(names("guests"), f"guests/web1:{WEB}").end == f"web1:{WEB}"
+
+
+def test_a_name_in_two_topologies_is_ambiguous() -> None:
+    with pytest.raises(UserError, match=f"may be any of a/web1:{WEB}, b/web1:{WEB}"):
+        find_sender(names("a", "b"), "web/web1")
+    assert find_sender(names("a", "b"), "b/web/web1").topology.name == "b"
+
+
+@pytest.mark.parametrize("text", ["web/web2", "site/web/web2"])
+def test_an_unknown_vm_gets_a_suggestion(text: str) -> None:
+    with pytest.raises(NotFound, match="network 'web' has no VM 'web2'; did you mean 'web1'"):
+        find_sender(names("site"), text)

@@ -1,0 +1,40 @@
+"""Find the endpoints of a VM that a trace names as NETWORK/DOMAIN. Pure."""
+
+from __future__ import annotations
+
+from vswitchctl.errors import NotFound
+from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.topology import split_end
+from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.vm_references import named_ends
+
+
+def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
+    """Return the endpoints that 'NETWORK/DOMAIN' or 'TOPOLOGY/NETWORK/DOMAIN' stands for.
+
+    If the text can also mean TOPOLOGY/NODE, that meaning wins and the result is empty.
+    """
+    first, _, rest = text.partition("/")
+    if not rest or (first in intent and split_end(rest)[0] in intent[first].topology.nodes):
+        return []
+    if first in intent and "/" in rest:
+        return [(intent[first], end) for end in named_ends(intent[first].topology, rest)]
+    return [(stored, end) for stored in intent.values() for end in named_ends(stored.topology, text)]
+
+
+def unknown_vm(intent: Intent, text: str) -> NotFound | None:
+    """Return the error for a text that names a network but none of its VMs. Otherwise, return None."""
+    *topology, network, domain_name = text.split("/") if "/" in text else ("", "")
+    if not topology and network in intent:
+        return None
+    having = [
+        stored
+        for name, stored in intent.items()
+        if topology in ([], [name]) and network in stored.topology.networks
+    ]
+    if not having:
+        return None
+    members = (member for stored in having for member in stored.members if member.network == network)
+    names = sorted({member.domain_name for member in members} - {domain_name})
+    remedy = one_of(domain_name, names, "its VMs are:") or "list the VMs: vswitchctl vm list"
+    return NotFound(f"network '{network}' has no VM '{domain_name}'", remedy)
