@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
 from vswitchctl.cluster.peers import AT_ONCE, Peers
+from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.health import Blockage, Health, HealthView, ReadHealth, host_cause
+from vswitchctl.model.health import Blockage, Health, HealthView, ReadHealth
 from vswitchctl.model.hosts import Question
 from vswitchctl.time_scale import scaled
 
@@ -116,13 +117,4 @@ class SiteFaults:
         except UserError:  # An older release does not have the route, so nothing is known.
             return ()
         except Unreachable as error:
-            silent = HealthView(
-                host=host,
-                kind="host",
-                name=host,
-                health=Health.DOWN,
-                reason=error.message,
-                remedy=error.remedy or "Check the host and its daemon: vswitchctl status",
-                cause=host_cause(host),
-            )
-            return (silent,)
+            return (silent_host(host, error),)
