@@ -162,7 +162,8 @@ def _port_of(names: HostNames, bridge: str, port: str) -> Sender:
     if port.isdecimal() and int(port) in numbers.values():
         return _at(names, bridge, int(port))
     if port not in numbers:
-        raise NotFound(f"bridge '{bridge}' has no port '{port}'", one_of(port, sorted(numbers), "ports are:"))
+        remedy = one_of(port, sorted(numbers), "ports are:") or "list them: vswitchctl show ports"
+        raise NotFound(f"bridge '{bridge}' has no port '{port}'", remedy)
     return _at(names, bridge, numbers[port])
 
 
