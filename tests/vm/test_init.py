@@ -9,6 +9,7 @@ from ipaddress import ip_interface, ip_network
 import pytest
 
 from tests.support.daemon.stack import until
+from tests.support.documents import block
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack
 from tests.support.vms.virt_install import virt_install
 
@@ -29,6 +30,8 @@ ip netns exec lan ethtool -K eth0 tx off
 
 DEFAULT_ROUTE = f"ip route add default via {ROUTER}\n"
 
+VETH_RECIPE = block("", "ip link add wan0 ").partition("vswitchctl init")[0]
+
 HOST_SETUPS = {
     "static": f"ip address add {HOST}/24 dev nic0\n{DEFAULT_ROUTE}",
     "leased": f"ip address add {HOST}/24 dev nic0 valid_lft 3600 preferred_lft 3600\n{DEFAULT_ROUTE}",
@@ -48,11 +51,21 @@ ip -n lan link set eth1 master switch up
 ip netns exec lan ethtool -K eth1 tx off
 ip address add {HOST}/24 dev nic0
 {DEFAULT_ROUTE}""",
+    # The host routes and translates for virbr0, as it does for libvirt's default network.
+    "virbr0": f"""
+ip address add {HOST}/24 dev nic0
+{DEFAULT_ROUTE}
+ip link add virbr0 up type bridge
+ip address add 192.168.122.1/24 dev virbr0
+sysctl -qw net.ipv4.ip_forward=1
+iptables-nft -t nat -A POSTROUTING -o nic0 -j MASQUERADE
+{VETH_RECIPE}""",
 }
 
 
 @pytest.mark.parametrize(
-    ("setup", "uplink"), [("static", "nic0"), ("leased", "nic0"), ("bridge", "br0"), ("free", "nic1")]
+    ("setup", "uplink"),
+    [("static", "nic0"), ("leased", "nic0"), ("bridge", "br0"), ("free", "nic1"), ("virbr0", "wan0")],
 )
 def test_a_vm_reaches_the_outside_after_init(
     host: Hypervisor, stack: HypervisorStack, setup: str, uplink: str

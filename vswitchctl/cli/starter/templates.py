@@ -39,7 +39,7 @@ acls:
     - {direction: in, action: allow, protocol: icmp}
     - {direction: out, action: allow}
   db:
-    - {direction: in, action: allow, protocol: tcp, ports: [22, 5432], from: {network: web}}
+    - {direction: in, action: allow, protocol: tcp, ports: [22, 5432], from: {portgroup: web/default}}
     - {direction: in, action: allow, protocol: icmp}
     - {direction: out, action: allow}"""
 
