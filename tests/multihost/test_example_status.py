@@ -23,6 +23,10 @@ def nodes_of(topology, kind):
     return [node for node in topology.nodes.values() if isinstance(node, kind)]
 
 
+def has_libvirt_networks(topology):
+    return any(network.libvirt for network in topology.networks.values())
+
+
 def next_hops(topology, network):
     """Return the next hops in a network, each with the prefix length of its subnet."""
     addresses = {route.via for router in topology.routers.values() for route in router.routes}
@@ -39,17 +43,17 @@ def next_hops(topology, network):
 @contextmanager
 def several_hosts(file, topology):
     """Start a lab with a router in each VLAN that has next hops. The lab's own apply is undone."""
-    lab = Lab(file)
+    lab, first_host = Lab(file), next(iter(topology.hosts))
     try:
-        lab.up()
-        lab.run("hv1", "vswitchctl", "destroy", topology.name, "--yes")
+        lab.up(*(["--libvirt"] if has_libvirt_networks(topology) else []))
+        lab.run(first_host, "vswitchctl", "destroy", topology.name, "--yes")
         vlans = {name: vlan for uplink in nodes_of(topology, Uplink) for name, vlan in uplink.trunk.items()}
         if vlans:
             Site(lab).start()
         for network, vlan in vlans.items():
             if addresses := next_hops(topology, network):
                 Site(lab).machine(f"router{vlan}", vlan, *addresses)
-        yield partial(lab.on, "hv1", "vswitchctl")
+        yield partial(lab.on, first_host, "vswitchctl")
     finally:
         lab.down()
 
@@ -80,7 +84,7 @@ def site_for(file, topology):
     """Return a context manager that provides a function which runs vswitchctl."""
     if topology.hosts:
         return several_hosts(file, topology)
-    if nodes_of(topology, Vm) or any(network.libvirt for network in topology.networks.values()):
+    if nodes_of(topology, Vm) or has_libvirt_networks(topology):
         return host_with_libvirt(topology)
     return single_host(topology)
 

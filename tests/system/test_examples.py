@@ -14,7 +14,7 @@ from vswitchctl.topology.load import load
 
 stack = reused
 
-OF_HOSTS = ("three-hosts.yaml", "site.yaml")
+OF_HOSTS = ("three-hosts.yaml", "site.yaml", "web-shop.yaml")
 """They need three: `tests/multihost` has them. nat.yaml needs an uplink, and is in test_nat.py."""
 
 EXAMPLES = sorted(
