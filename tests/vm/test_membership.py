@@ -95,6 +95,7 @@ def test_a_guest_is_in_the_network_that_its_nic_names(host: Hypervisor, stack: H
     assert address(stack, "a2", B) == other
     traced = stack.cli("trace", "ns1", "a1", code=2)
     assert "blocked by acl closed rule 1" in traced
+    assert stack.cli("trace", "ns1", "web/a1", code=2) == traced
     flows = stack.cli("trace", "ns1", "a1", "--verbose", code=2)
     assert "topology.yaml:11" in flows  # its port group, which admitted it
 
