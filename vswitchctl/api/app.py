@@ -24,6 +24,7 @@ from vswitchctl.api import (
     metrics,
     migrations,
     nodes,
+    objects,
     operations,
     policy,
     problems,
@@ -51,6 +52,7 @@ from vswitchctl.pki.tokens import TokenService
 
 NOUNS = (
     *(map, verify, topology_text, nodes, topologies, history, operations, hosts, flows, acls, inventory),
+    objects,
     *(policy, vms, migrations, trace, connections, health, doctor, events, metrics, tokens),
 )
 """In the order of the OpenAPI document. `verify` before `topologies`, which would match its path."""

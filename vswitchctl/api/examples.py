@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from pydantic import BaseModel
 
+from vswitchctl.api.object_examples import OBJECT_EXAMPLES
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.health.problems import group_faults
 from vswitchctl.model import connection_views as connections
@@ -187,6 +188,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         networks=("red-web",), gateways=("10.1.0.1",),
         routes=(RouterRoute(to="default", via="10.1.0.254"),), status=views.Status.IN_SYNC,
     ),
+    *OBJECT_EXAMPLES,
     views.PartView(
         host="hv1", topology=NAME, generation=0, status=views.Status.PENDING,
         reason="nodes/wan: could not open network device eth9 (No such device)",

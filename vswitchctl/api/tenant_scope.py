@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields, replace
 from ipaddress import ip_address
 from itertools import islice
 from typing import Any, TypeVar
 
 from vswitchctl.api.host import Host
+from vswitchctl.api.tenant_views import own_nat_fields
 from vswitchctl.compiler.network_services import service_end
 from vswitchctl.errors import Forbidden, NotFound, Unreachable, UserError
 from vswitchctl.memo import Latest
@@ -113,13 +114,21 @@ class TenantScope:
 
     def views(self, views: Iterable[V]) -> tuple[V, ...]:
         """The tenant's own views, by the owner that they declare, without names of other tenants."""
-        known = self._own()
+        return self._views(views, self._own())
+
+    def _views(self, views: Iterable[V], known: Mapping[str, Own]) -> tuple[V, ...]:
         return tuple(
             _without_others(view, known[topology])
             for view in views
             if (topology := getattr(view, "topology", "")) in known
             and _is_own(view, known[topology], self._tenant.name)
         )
+
+    def reduced(self, views: Iterable[V], reduce: Callable[[V, Own], V | None]) -> tuple[V, ...]:
+        """Return the tenant's own views after `reduce` has changed them. It returns None to hide a view."""
+        known = self._own()
+        results = (reduce(view, known[vars(view)["topology"]]) for view in self._views(views, known))
+        return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
         """The arguments of a list, or of a topology's, with the tenant in its query.
@@ -172,7 +181,7 @@ class TenantScope:
             networks = mine.of("networks", view.networks)
             gateways = tuple(one for name in networks for one in mine.document.networks[name].gateway)
             kept = {"networks": networks, "gateways": tuple(map(str, gateways)), "connects": ()}
-            found.append(view.model_copy(update=kept))
+            found.append(view.model_copy(update={**kept, **own_nat_fields(view, mine)}))
         return tuple(found)
 
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from typing import TypeVar
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import NotFound
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.inventory.address_use import address_views, subnet_views
+from vswitchctl.inventory.endpoints import acl_summaries, interface_views, node_views, portgroup_views
 from vswitchctl.inventory.host_parts import RemoteStates, ask_parts, merged_state, own_parts
 from vswitchctl.inventory.nouns import (
+    StatusOf,
     generation_views,
     group_views,
     host_labels,
@@ -17,6 +21,7 @@ from vswitchctl.inventory.nouns import (
     qos_views,
     router_views,
 )
+from vswitchctl.inventory.router_tables import nat_views, route_views
 from vswitchctl.inventory.tenants import layouts, owned_by_tenants, tenant_views
 from vswitchctl.inventory.views import (
     State,
@@ -28,10 +33,22 @@ from vswitchctl.inventory.views import (
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Intent, Stored, entities_at
 from vswitchctl.model.noun_views import GenerationView, GroupView, NetworkView, QosView, RouterView
+from vswitchctl.model.object_views import (
+    AclView,
+    AddressView,
+    InterfaceView,
+    NatView,
+    NodeView,
+    PortGroupView,
+    RouteView,
+    SubnetView,
+)
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.model.topology_views import TopologyDetail, TopologyDocument
 from vswitchctl.model.views import LinkView, PartView, TenantView, TopologyView
 from vswitchctl.reconcile.loop import Loop
+
+Placed = TypeVar("Placed", NodeView, InterfaceView)
 
 
 class DeclaredService:
@@ -148,6 +165,40 @@ class DeclaredService:
         intent = self._each()
         worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
         return tuple(view for stored in intent for view in router_views(stored, worst))
+
+    def nodes(self, *, everywhere: bool = False) -> tuple[NodeView, ...]:
+        """Return the nodes of all hosts if `everywhere` is set, and otherwise the nodes of this host."""
+        return self._placed(node_views, everywhere)
+
+    def interfaces(self, *, everywhere: bool = False) -> tuple[InterfaceView, ...]:
+        """Return the interfaces of all hosts if `everywhere` is set, and otherwise those of this host."""
+        return self._placed(interface_views, everywhere)
+
+    def _placed(
+        self, build_views: Callable[[Stored, StatusOf], Iterable[Placed]], everywhere: bool
+    ) -> tuple[Placed, ...]:
+        intent = self._each()
+        worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
+        views = (view for stored in intent for view in build_views(stored, worst))
+        return tuple(view for view in views if everywhere or view.host in ("", self._loop.host))
+
+    def portgroups(self) -> tuple[PortGroupView, ...]:
+        return tuple(view for stored in self._each() for view in portgroup_views(stored))
+
+    def acl_summaries(self) -> tuple[AclView, ...]:
+        return tuple(view for stored in self._each() for view in acl_summaries(stored))
+
+    def routes(self) -> tuple[RouteView, ...]:
+        return tuple(view for stored in self._each() for view in route_views(stored))
+
+    def nat(self) -> tuple[NatView, ...]:
+        return tuple(view for stored in self._each() for view in nat_views(stored))
+
+    def subnets(self) -> tuple[SubnetView, ...]:
+        return tuple(view for stored in self._each() for view in subnet_views(stored))
+
+    def addresses(self) -> tuple[AddressView, ...]:
+        return tuple(view for stored in self._each() for view in address_views(stored))
 
     def _elsewhere(self, intent: Collection[Stored]) -> RemoteStates | None:
         """The state of these topologies on other hosts; None where no other host can be asked."""

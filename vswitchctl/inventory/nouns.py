@@ -9,9 +9,10 @@ from typing import Any
 from vswitchctl.model.intent import Generation, Stored, Unconfirmed
 from vswitchctl.model.noun_views import GenerationView, GroupView, NetworkView, QosView, RouterView
 from vswitchctl.model.state import Owner
-from vswitchctl.model.topology import Topology, link_name, split_end
+from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.model.views import Status
 from vswitchctl.topology.dhcp import domain_of
+from vswitchctl.topology.vm_references import tenant_of
 
 StatusOf = Callable[[Iterable[Owner]], tuple[Status, str]]
 """The worst status of some entities, with its reason."""
@@ -31,8 +32,9 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
         owned = [f"networks/{name}", *(entity for end in ends[name] for entity in links[end])]
         status, reason = worst(Owner(topology.name, entity) for entity in owned)
         yield NetworkView(
-            **_declared(stored, "networks", name, network), tenant=network.tenant, tag=stored.tags[name],
-            subnets=network.subnets, gateway=network.gateway, mtu=network.mtu, endpoints=len(ends[name]),
+            **declared_fields(stored, "networks", name, network), tenant=network.tenant,
+            tag=stored.tags[name], subnets=network.subnets, gateway=network.gateway, mtu=network.mtu,
+            endpoints=len(ends[name]),
             routers=tuple(one for one, router in topology.routers.items() if name in router.networks),
             dhcp=domain_of(name, network) if network.dhcp is not None else "", status=status, reason=reason,
         )  # fmt: skip
@@ -44,7 +46,7 @@ def qos_views(stored: Stored) -> Iterator[QosView]:
     for end, interface in stored.topology.endpoints().items():
         used[interface.qos or ""].append(end)
     for name, profile in stored.topology.qos.items():
-        declared = _declared(stored, "qos", name, profile)
+        declared = declared_fields(stored, "qos", name, profile)
         yield QosView(**declared, profile=profile, interfaces=tuple(used[name]))
 
 
@@ -57,7 +59,7 @@ def group_views(stored: Stored) -> Iterator[GroupView]:
             naming[rule.peer.group or ""][acl] = None
     for name, group in topology.groups.items():
         yield GroupView(
-            **_declared(stored, "groups", name, group), tenant=_tenant(topology, group.members),
+            **declared_fields(stored, "groups", name, group), tenant=_tenant(topology, group.members),
             members=group.members, addresses=group.addresses, acls=tuple(naming[name]),
         )  # fmt: skip
 
@@ -69,9 +71,12 @@ def router_views(stored: Stored, worst: StatusOf) -> Iterator[RouterView]:
         status, reason = worst((Owner(topology.name, f"routers/{name}"),))
         networks = (topology.networks[network] for network in router.networks)
         yield RouterView(
-            **_declared(stored, "routers", name, router), tenant=router.tenant, networks=router.networks,
+            **declared_fields(stored, "routers", name, router), tenant=router.tenant,
+            networks=router.networks,
             gateways=tuple(gateway for network in networks for gateway in network.gateway),
-            connects=router.connects, routes=router.routes, status=status, reason=reason,
+            connects=router.connects, routes=router.routes, outside=router.outside or "",
+            nat=router.nat or "", floating=router.floating, forwards=router.forwards,
+            status=status, reason=reason,
         )  # fmt: skip
 
 
@@ -101,7 +106,8 @@ def generation_views(
         )  # fmt: skip
 
 
-def _declared(stored: Stored, section: str, name: str, value: Any) -> dict[str, Any]:
+def declared_fields(stored: Stored, section: str, name: str, value: Any) -> dict[str, Any]:
+    """Return the fields that every DeclaredView has."""
     entity = f"{section}/{name}"
     return {
         "topology": stored.topology.name,
@@ -113,7 +119,6 @@ def _declared(stored: Stored, section: str, name: str, value: Any) -> dict[str, 
 
 
 def _tenant(topology: Topology, members: Iterable[str]) -> str:
-    """Of most of the members, which are all of one in a valid topology."""
-    nodes = (topology.nodes[split_end(end)[0]] for end in members)
-    tenants = Counter(node.tenant for node in nodes if hasattr(node, "tenant"))
+    """Return the tenant of most members. In a valid topology, all members have the same tenant."""
+    tenants = Counter(filter(None, (tenant_of(topology, member) for member in members)))
     return tenants.most_common(1)[0][0] if tenants else ""

@@ -8,6 +8,7 @@ from typing import Any
 from pydantic import Field
 
 from vswitchctl.model.intent import GenerationKind
+from vswitchctl.model.nat import Forward
 from vswitchctl.model.topology import Qos, RouterRoute
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.views import RequestBody, Status, View
@@ -70,6 +71,10 @@ class RouterView(DeclaredView):
     connects: tuple[str, ...] = Field((), description="other tenants; it may have their networks, too")
     gateways: tuple[str, ...] = Field((), description="its addresses, by which it is a next hop")
     routes: tuple[RouterRoute, ...] = ()
+    outside: str = Field("", description="The outside network. Empty if the caller may not see that network.")
+    nat: str = Field("", description="The source NAT address, or 'FIRST-LAST' for a pool.")
+    floating: dict[str, str] = Field(default_factory=dict, description="Each floating IP, with its target.")
+    forwards: tuple[Forward, ...] = Field((), description="The port forwards.")
     status: Status
     reason: str = ""
 

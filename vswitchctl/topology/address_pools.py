@@ -145,6 +145,18 @@ class SubnetPool:
         self._free, self._blocked = free, blocked
         self._next_try: dict[int, int] = {}
 
+    @property
+    def subnet(self) -> AnyNetwork:
+        return self._subnet
+
+    def usable_addresses(self) -> list[Span]:
+        """Return the whole subnet without its network and broadcast addresses."""
+        return without([_subnet_span(self._subnet)], _edges(self._subnet))
+
+    def count_free(self, used: Iterable[Span]) -> int:
+        """Return how many addresses the pool can still assign."""
+        return self._free.without(used).size
+
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
         """Return the first address that the interface already has and can keep, or ''.
 

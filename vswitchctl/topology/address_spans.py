@@ -83,6 +83,10 @@ class AddressSequence:
         self._starts = list(accumulate(sizes, initial=0))
         self.size = self._starts[-1]
 
+    def without(self, holes: Iterable[Span]) -> AddressSequence:
+        """Return the sequence without the addresses in the holes."""
+        return AddressSequence(without(self._spans, holes), self._skipped)
+
     def _skipped_in(self, span: Span) -> range:
         """Return the indexes of the skipped addresses that are in the span."""
         return range(bisect_left(self._skipped, span.first), bisect_right(self._skipped, span.last))

@@ -79,7 +79,13 @@ from vswitchctl.reconcile.passes import Outcome, Pass, PassStep
 from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.nearest import one_of
 
-KINDS = {"bridge": "bridge", "linux-bridge": "linux-bridge", "namespace": "namespace", "uplink": "port"}
+KINDS = {
+    "bridge": "bridge",
+    "linux-bridge": "linux-bridge",
+    "namespace": "namespace",
+    "uplink": "port",
+    "vm": "port",
+}
 
 
 @dataclass

@@ -32,8 +32,9 @@ SHARED: dict[str, Any] = {
     "description": "red and blue",
     "tenants": {"red": {}, "blue": {"description": "blue"}},
     "networks": {
-        "red-lan": {"tenant": "red", "subnets": ["10.1.0.0/24"], "gateway": "10.1.0.1"},
-        "blue-lan": {"tenant": "blue", "subnets": ["10.2.0.0/24"], "gateway": "10.2.0.1"},
+        "red-lan": {"tenant": "red", "subnets": ["10.1.0.0/24"], "gateway": "10.1.0.1", "libvirt": True},
+        "blue-lan": {"tenant": "blue", "subnets": ["10.2.0.0/24"], "gateway": "10.2.0.1", "libvirt": True},
+        "wan": {"tenant": "blue", "subnets": ["198.51.100.0/24"], "gateway": "198.51.100.2"},
     },
     "nodes": {
         "br-a": {"kind": "bridge"},
@@ -63,7 +64,16 @@ SHARED: dict[str, Any] = {
         "common": [{"direction": "in", "action": "allow", "from": {"group": "both-blue"}}],
         "blue-acl": [{"direction": "in", "action": "deny", "from": {"group": "blue-clients"}}],
     },
-    "routers": {"r": {"tenant": "red", "networks": ["red-lan", "blue-lan"], "connects": ["blue"]}},
+    "routers": {
+        "r": {
+            "tenant": "red",
+            "networks": ["red-lan", "blue-lan"],
+            "connects": ["blue"],
+            "outside": "wan",
+            "nat": "198.51.100.10",
+            "floating": {"198.51.100.11": "red1"},
+        }
+    },
     "expect": {"reachable": [["red1:eth0", "blue1:eth0"]]},
 }
 OTHER: dict[str, Any] = {

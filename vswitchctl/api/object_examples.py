@@ -1,0 +1,47 @@
+"""Examples of the lists in `objects.py`. They describe the same network as `examples.py`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from vswitchctl.model import object_views as objects
+from vswitchctl.model.topology import PortGroup
+from vswitchctl.model.views import Status, View
+
+MAC: Final = "02:f7:6b:a0:cd:0e"
+
+OBJECT_EXAMPLES: Final[tuple[View, ...]] = (
+    objects.NodeView(
+        topology="web", name="web1", entity="nodes/web1", source="web.yaml:7", kind="namespace", tenant="red",
+        host="hv1", networks=("red-web",), addresses=("10.1.0.11/24",), status=Status.IN_SYNC,
+    ),
+    objects.InterfaceView(
+        topology="web", name="web1:eth0", entity="interfaces/web1:eth0", source="web.yaml:9", node="web1",
+        kind="namespace", tenant="red", network="red-web", host="hv1", linked_to="br-web",
+        mac=MAC, addresses=("10.1.0.11/24",), acls=("web",), qos="gold",
+        status=Status.IN_SYNC,
+    ),
+    objects.PortGroupView(
+        topology="web", name="red-web/servers", entity="networks/red-web/servers", source="web.yaml:5",
+        tenant="red", network="red-web", policy=PortGroup(acls=("web",)),
+    ),
+    objects.AclView(topology="web", name="web", entity="acls/web", source="web.yaml:19", rules=1),
+    objects.RouteView(
+        topology="web", router="red", entity="routers/red", number=2, tenant="red", source="web.yaml:22",
+        kind="static", to="default", via="10.1.0.254", network="red-web",
+    ),
+    objects.NatView(
+        topology="web", router="red", entity="routers/red", number=1, tenant="red", source="web.yaml:23",
+        kind="forward", outside="wan", address="198.51.100.10", protocol="tcp", port="8443",
+        target="web1:443", interface="web1:eth0", inside="10.1.0.11:443",
+    ),
+    objects.SubnetView(
+        topology="web", network="red-web", entity="networks/red-web", tenant="red", subnet="10.1.0.0/24",
+        dhcp=False, size=254, used=4, reserved=0, free=250, source="web.yaml:4",
+    ),
+    objects.AddressView(
+        topology="web", network="red-web", number=2, subnet="10.1.0.0/24", address="10.1.0.11",
+        kind="namespace", holder="web1:eth0", entity="interfaces/web1:eth0",
+        mac=MAC, host="hv1", source="web.yaml:9",
+    ),
+)  # fmt: skip

@@ -1,0 +1,59 @@
+"""Remove the objects of other tenants from views that a tenant owns.
+
+A function that returns None hides the whole view. `TenantScope.reduced` calls these functions.
+"""
+
+from __future__ import annotations
+
+from vswitchctl.model.noun_views import RouterView
+from vswitchctl.model.object_views import AddressView, InterfaceView, NatView, NodeView, RouteView
+from vswitchctl.topology.tenants import Own
+
+
+def own_node(view: NodeView, own: Own) -> NodeView:
+    interfaces = getattr(own.document.nodes[view.name], "interfaces", {}).values()
+    own_addresses = tuple(address for interface in interfaces for address in interface.ip)
+    return view.model_copy(update={"addresses": own_addresses})
+
+
+def own_interface(view: InterfaceView, own: Own) -> InterfaceView | None:
+    return view if view.name in own.ends else None
+
+
+def own_route(view: RouteView, own: Own) -> RouteView | None:
+    if view.network in own.document.networks:
+        return view
+    return view.model_copy(update={"network": ""}) if view.kind == "static" else None
+
+
+def own_translation(view: NatView, own: Own) -> NatView | None:
+    if view.target and not _is_own_target(view.target, own):
+        return None
+    outside = view.outside if view.outside in own.document.networks else ""
+    return view.model_copy(update={"outside": outside, "networks": own.of("networks", view.networks)})
+
+
+def own_address(view: AddressView, own: Own) -> AddressView | None:
+    if view.network not in own.document.networks:
+        return None
+    if view.kind == "gateway" and view.holder not in own.document.routers:
+        return view.model_copy(update={"holder": ""})
+    return view
+
+
+def own_nat_fields(view: RouterView, own: Own) -> dict[str, object]:
+    """Return the NAT fields of a router, without the networks and the targets of other tenants."""
+    return {
+        "outside": view.outside if view.outside in own.document.networks else "",
+        "floating": {address: text for address, text in view.floating.items() if _is_own_target(text, own)},
+        "forwards": tuple(
+            forward for forward in view.forwards if all(_is_own_target(text, own) for text in forward.to)
+        ),
+    }
+
+
+def _is_own_target(text: str, own: Own) -> bool:
+    """Check a target of NAT, which begins with a node's name or with 'NETWORK/'."""
+    if "/" in text:
+        return text.partition("/")[0] in own.document.networks
+    return text.partition(":")[0] in own.document.nodes

@@ -1,0 +1,144 @@
+"""API views of nodes, interfaces, port groups, ACLs, routes, NAT and IP addresses. No I/O."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from pydantic import Field
+
+from vswitchctl.model.noun_views import DeclaredView
+from vswitchctl.model.topology import PortGroup
+from vswitchctl.model.views import Status, View
+
+
+class NodeView(DeclaredView):
+    """A node of a topology, or a VM that joined one of its networks by name."""
+
+    own_names = ("networks",)
+
+    kind: str
+    tenant: str = Field("", description="Empty for a node that tenants share, such as a bridge.")
+    host: str = Field("", description="Empty for a LAN or an overlay, which spans hosts.")
+    domain: str = Field("", description="The name or the UUID of a VM in libvirt.")
+    joined: bool = Field(False, description="True for a VM that joined by name and is not in the file.")
+    devices: tuple[str, ...] = Field((), description="The host's devices that an uplink or a LAN uses.")
+    networks: tuple[str, ...] = ()
+    addresses: tuple[str, ...] = ()
+    status: Status
+    reason: str = ""
+
+
+class InterfaceView(DeclaredView):
+    """An interface of a namespace or a VM. Its name is 'node:interface'."""
+
+    node: str
+    kind: str = Field(description="The kind of the node.")
+    domain: str = Field("", description="The name or the UUID of a VM in libvirt.")
+    tenant: str
+    network: str
+    host: str = ""
+    linked_to: str = Field("", description="The other end of its link. Empty if it is not connected.")
+    mac: str
+    addresses: tuple[str, ...] = ()
+    portgroup: str = Field("", description="The port group of a NIC that joined by name.")
+    port_security: bool = True
+    acls: tuple[str, ...] = ()
+    qos: str = ""
+    status: Status
+    reason: str = ""
+
+
+class PortGroupView(DeclaredView):
+    """The policy of VMs that join a network by name. Its name is 'network/group'."""
+
+    tenant: str
+    network: str
+    policy: PortGroup
+    interfaces: tuple[str, ...] = Field((), description="The interfaces that are in the port group now.")
+
+
+class AclView(DeclaredView):
+    """An ACL, without its rules."""
+
+    rules: int = Field(description="The number of rules.")
+
+
+class RouterEntry(View):
+    """An entry in one of a router's tables."""
+
+    owner = "{entity}"
+
+    topology: str
+    router: str
+    entity: str
+    number: int = Field(description="The position in the router's table, starting at 1.")
+    tenant: str
+    source: str | None = Field(None, description="The 'file:line' that declares the entry, if it is known.")
+    description: str = ""
+
+
+class RouteView(RouterEntry):
+    """A static route, or the route to a subnet to which the router is connected."""
+
+    kind: Literal["connected", "static"]
+    to: str
+    via: str = Field("", description="The next hop of a static route.")
+    network: str = Field("", description="The network of the subnet or of the next hop.")
+
+
+class NatView(RouterEntry):
+    """A source NAT address, a floating IP, or one target of a port forward."""
+
+    kind: Literal["source", "floating", "forward"]
+    outside: str = Field(description="The outside network. Empty if the caller may not see that network.")
+    address: str = Field(description="The outside address, or 'FIRST-LAST' for a pool.")
+    protocol: str = ""
+    port: str = Field("", description="The outside port or port range of a port forward.")
+    networks: tuple[str, ...] = Field((), description="The inside networks that source NAT translates.")
+    target: str = Field("", description="The target of a floating IP or port forward, as the file names it.")
+    interface: str = Field("", description="The interface that the target stands for now.")
+    inside: str = Field("", description="The target's IP address, with ':PORT' if the port is translated.")
+    state: Literal["active", "waiting"] = Field(
+        "active", description="An entry is waiting while its target matches no VM with an IPv4 address."
+    )
+
+
+class SubnetView(View):
+    """The use of one subnet's addresses. `size` is the sum of `used`, `reserved` and `free`."""
+
+    owner = "{entity}"
+
+    topology: str
+    network: str
+    entity: str
+    tenant: str
+    subnet: str
+    ranges: tuple[str, ...] = Field((), description="The parts of the network's `range` in this subnet.")
+    dhcp: bool = Field(description="True if the network has a DHCP service.")
+    size: int = Field(description="The number of addresses, without the network and broadcast addresses.")
+    used: int = Field(description="The number of addresses that have a holder.")
+    reserved: int = Field(description="The number of unused addresses that are never assigned automatically.")
+    free: int = Field(description="The number of addresses that `ip: auto` and joining VMs can still get.")
+    source: str | None = None
+
+
+HolderKind = Literal["vm", "namespace", "gateway", "dhcp", "nat", "next-hop", "allowed", "reserved"]
+
+
+class AddressView(View):
+    """An IP address, or a range of addresses, and its holder."""
+
+    owner = "{entity}"
+
+    topology: str
+    network: str
+    number: int = Field(description="A sort key that orders a topology's list by network and address.")
+    subnet: str = Field(description="Empty if the address is in none of the network's subnets.")
+    address: str = Field(description="One address, or 'FIRST-LAST'.")
+    kind: HolderKind
+    holder: str = Field("", description="The interface, router or port group that has the address.")
+    entity: str
+    mac: str = ""
+    host: str = Field("", description="The host of the interface.")
+    dhcp: bool = Field(False, description="True if the DHCP service offers the address to the interface.")
+    source: str | None = None
