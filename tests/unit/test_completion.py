@@ -85,6 +85,8 @@ def completed(cli: CommandLine, line: str) -> list[str]:
         ("vswitchctl conns --pr", ["--protocol"]),
         ("vswitchctl destroy ", ["other", "pair"]),
         ("vswitchctl show topology pa", ["pair"]),
+        ("vswitchctl show netw", ["networks"]),
+        ("vswitchctl show node we", ["web1", "web2"]),
         ("vswitchctl trace web1:eth0 web", ["web1:eth0", "web2:eth0"]),
         ("vswitchctl trace web1:", ["eth0"]),
         ("vswitchctl conns web2:e", ["eth0"]),

@@ -27,6 +27,11 @@ NOUNS = (
     "qos",
     "routers",
     "health",
+    "nodes",
+    "interfaces",
+    "portgroups",
+    "routes",
+    "nat",
 )
 
 COMMANDS = {
@@ -36,6 +41,9 @@ COMMANDS = {
     "GET /topologies/{topology}/acls/{name}": "acl show",
     "GET /topologies/{topology}/nodes/{name}": "node show",
     "GET /topologies/{topology}/groups/{name}": "group show",
+    "GET /subnets": "show addresses",
+    "GET /addresses": "show leases",
+    "GET /acls:summary": "show acls",
     "GET /flows": "flows",
     "GET /acls": "acls",
     "GET /acls/log": "acls --log",

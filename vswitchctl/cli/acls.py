@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -11,6 +12,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_table, print_text
+from vswitchctl.cli.common.topology_argument import applied_names, topology_name
 from vswitchctl.errors import NotFound, RetryableError, UserError
 
 if TYPE_CHECKING:
@@ -28,7 +30,9 @@ def acls(
     name: Annotated[
         str | None,
         typer.Argument(
-            metavar="[NAME]", help="An ACL, NAME or TOPOLOGY/NAME; all without.", autocompletion=complete.acls
+            metavar="[NAME]",
+            help="An ACL as NAME or TOPOLOGY/NAME, or a topology's name or file. Default: all ACLs.",
+            autocompletion=complete.acls,
         ),
     ] = None,
     host: complete.HostOption = None,
@@ -41,9 +45,9 @@ def acls(
         raise UserError("--follow follows the log", "add --log")
     with context.client(ctx) as client:
         if not log:
-            _print_rules(_named(client.acls(), name), json)
+            print_rules(_select_rules(client, name), json)
             return
-        chosen = None if name is None else {(view.topology, view.acl) for view in _named(client.acls(), name)}
+        chosen = None if name is None else {(view.topology, view.acl) for view in _select_rules(client, name)}
         batches = (
             [line for line in lines if chosen is None or (line.topology, line.acl) in chosen]
             for lines in _batches(client, follow)
@@ -57,20 +61,31 @@ def acls(
             sys.stdout.flush()
 
 
-def _named(views: tuple[AclRuleView, ...], name: str | None) -> tuple[AclRuleView, ...]:
+def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
+    """Return the rules of an ACL or of a topology. An ACL's name overrides a topology and a file."""
+    rules = client.acls()
     if name is None:
-        return views
-    found = tuple(view for view in views if name in (view.acl, f"{view.topology}/{view.acl}"))
-    if not found:
-        from vswitchctl.topology.nearest import one_of
+        return rules
+    if selected := tuple(rule for rule in rules if name in (rule.acl, f"{rule.topology}/{rule.acl}")):
+        return selected
+    if name in applied_names(client) or os.path.isfile(name):  # noqa: PTH113 - It never raises.
+        topology = topology_name(client, name)
+        return tuple(rule for rule in rules if rule.topology == topology)
+    file, _, acl = name.rpartition("/")
+    if os.path.isfile(file):  # noqa: PTH113
+        return _select_rules(client, f"{topology_name(client, file)}/{acl}")
+    if name == "list":
+        return rules
+    from vswitchctl.topology.nearest import one_of
 
-        known = {view.acl for view in views} | {f"{view.topology}/{view.acl}" for view in views}
-        remedy = one_of(name, sorted(known), "there is") or "list them: vswitchctl acls"
-        raise NotFound(f"no ACL '{name}'", remedy)
-    return found
+    known = {rule.acl for rule in rules} | {f"{rule.topology}/{rule.acl}" for rule in rules}
+    raise NotFound(
+        f"no ACL '{name}'", one_of(name, sorted(known), "there is") or "list them: vswitchctl acls"
+    )
 
 
-def _print_rules(views: tuple[AclRuleView, ...], json: bool) -> None:
+def print_rules(views: Sequence[AclRuleView], json: bool = False) -> None:
+    """Print ACL rules with their counters."""
     if json:
         print_json(views)
         return

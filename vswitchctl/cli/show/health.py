@@ -90,6 +90,8 @@ def _keys_of_view(view: Any, topology: str) -> Iterator[_Key]:
         yield "entity", view.topology, f"links/{view.name}"
         yield from (("endpoint", view.host, view.topology, end) for end in (view.a, view.b))
         yield from (("port", view.host, device) for device in re.findall(r"[\w.-]+", view.devices))
+    elif hasattr(view, "nics"):  # A VmView, whose module is slow to import.
+        yield from (("entity", nic.topology, nic.entity) for nic in view.nics if nic.entity)
     elif hasattr(view, "entity"):
         topology = topology or view.topology
         yield "entity", topology, view.entity

@@ -1,0 +1,326 @@
+"""The table of nouns: where `show` reads each of them, their columns, and what belongs to an object."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from vswitchctl.cli.acls import print_rules
+from vswitchctl.cli.show.cells import (
+    count_text,
+    generation_text,
+    nat_target_text,
+    settings_text,
+    vm_status,
+)
+from vswitchctl.cli.show.noun import Noun, Reader
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.show.site import Site
+
+
+def _list(path: str, view: str) -> Reader:
+    return lambda site: site.read(path, view)
+
+
+def _read_topologies(site: Site) -> Sequence[Any]:
+    if site.topology is not None:
+        return [site.client.topology(site.topology).view]
+    return site.read("/topologies", "views.TopologyView")
+
+
+def _read_hosts(site: Site) -> Sequence[Any]:
+    hosts = site.read("/hosts", "views.HostView")
+    if site.topology is None:
+        return hosts
+    names = {node.host for node in CATALOG["nodes"].read(site)}
+    return [host for host in hosts if host.name in names or site.topology in host.applied]
+
+
+def _read_subnets(site: Site) -> Sequence[Any]:
+    from vswitchctl.cli.show.leases import read_subnets
+
+    return read_subnets(site)
+
+
+def _read_addresses(site: Site) -> Sequence[Any]:
+    from vswitchctl.cli.show.leases import read_addresses
+
+    return read_addresses(site)
+
+
+def _read_nics(site: Site) -> Sequence[Any]:
+    return [nic for vm in CATALOG["vms"].read(site) for nic in vm.nics]
+
+
+def _node_of(entity: str) -> str:
+    """Return 'web1' for 'interfaces/web1:eth0' and for 'nodes/web1'."""
+    return entity.partition("/")[2].partition(":")[0]
+
+
+def _vm_names(vm: Any) -> Iterator[str]:
+    yield from (vm.domain, vm.uuid)
+    for nic in vm.nics:
+        yield from (_node_of(nic.entity), nic.network and f"{nic.network}/{vm.domain}")
+
+
+def _node_names(node: Any) -> Iterator[str]:
+    yield from (node.name, node.domain)
+    yield from (f"{network}/{node.domain}" for network in node.networks if node.domain)
+
+
+def _interface_names(view: Any) -> Iterator[str]:
+    yield from (view.name, view.node, view.mac, view.domain and f"{view.network}/{view.domain}")
+
+
+def _nat_names(view: Any) -> Iterator[str]:
+    yield from (view.router, view.address, view.outside, view.interface, view.interface.partition(":")[0])
+    target = view.target.partition(":")[0]
+    yield from (view.target, target, *target.split("/"), *view.networks)
+
+
+def _address_names(view: Any) -> Iterator[str]:
+    yield from (view.network, view.subnet, view.address, view.holder, view.holder.partition(":")[0])
+    if view.kind == "vm":
+        yield f"{view.network}/{view.holder.partition(':')[0]}"
+
+
+def _is_member_of_group(group: Any, interface: Any) -> bool:
+    reference = f"{interface.network}/{interface.domain}"
+    return not {interface.name, reference, f"{reference}:{interface.mac}"}.isdisjoint(group.members)
+
+
+def _is_nat_of_vm(vm: Any, entry: Any) -> bool:
+    return (entry.topology, f"interfaces/{entry.interface}") in {(n.topology, n.entity) for n in vm.nics}
+
+
+_ADDRESS_COLUMNS: Final = "address network topology kind holder mac host lease source"
+
+CATALOG: Final[dict[str, Noun]] = {
+    "topologies": Noun(
+        "topology",
+        _read_topologies,
+        "name status health generation nodes networks links description",
+        cells={"generation": generation_text},
+    ),
+    "hosts": Noun(
+        "host",
+        _read_hosts,
+        "name status health address reachable labels version applied datapath ovs flows last_sync_took",
+        optional="labels",
+        cells={
+            "applied": lambda host: [f"{name} {number}" for name, number in sorted(host.applied.items())],
+            "ovs": lambda host: host.ovs_version,
+            "last_sync_took": lambda host: (
+                "" if host.last_sync_seconds is None else f"{host.last_sync_seconds:.2f} s"
+            ),
+        },
+        related={"nodes": lambda host, node: node.host == host.name},
+    ),
+    "tenants": Noun(
+        "tenant",
+        _list("/tenants", "views.TenantView"),
+        "name status topology endpoints networks namespaces",
+        related=dict.fromkeys(
+            ("networks", "routers", "nodes"), lambda tenant, other: other.tenant == tenant.name
+        ),
+    ),
+    "networks": Noun(
+        "network",
+        _list("/networks", "noun_views.NetworkView"),
+        "name status health topology tenant tag endpoints subnets gateway",
+        names=lambda network: (network.name, *network.subnets),
+        related=dict.fromkeys(
+            ("subnets", "interfaces", "portgroups"), lambda network, other: other.network == network.name
+        ),
+    ),
+    "routers": Noun(
+        "router",
+        _list("/routers", "noun_views.RouterView"),
+        "name status health topology tenant networks gateways routes outside nat floating forwards",
+        optional="outside nat floating forwards",
+        cells={
+            "routes": lambda router: len(router.routes),
+            "floating": lambda router: tuple(router.floating),
+            "forwards": lambda router: [f"{forward.protocol} {forward.port}" for forward in router.forwards],
+        },
+        related=dict.fromkeys(("routes", "nat"), lambda router, entry: entry.router == router.name),
+    ),
+    "vms": Noun(
+        "VM",
+        _list("/vms", "vm_views.VmView"),
+        "name state status health networks addresses",
+        cells={
+            "name": lambda vm: vm.domain,
+            "state": lambda vm: vm.state or "not defined",
+            "status": vm_status,
+            "networks": lambda vm: list(dict.fromkeys(nic.network for nic in vm.nics if nic.network)),
+            "addresses": lambda vm: [address for nic in vm.nics for address in nic.addresses],
+        },
+        names=_vm_names,
+        related={
+            "nics": lambda vm, nic: any(nic is own_nic for own_nic in vm.nics),
+            "interfaces": lambda vm, view: (
+                (view.topology, view.entity) in {(nic.topology, nic.entity) for nic in vm.nics}
+            ),
+            "nat": _is_nat_of_vm,
+        },
+    ),
+    "nics": Noun(
+        "NIC",
+        _read_nics,
+        "mac model type libvirt_source tap bridge link addresses",
+        cells={
+            "libvirt_source": lambda nic: nic.source,
+            "tap": lambda nic: nic.device,
+            "link": lambda nic: "up" if nic.link_up and nic.device else "down",
+        },
+        names=lambda nic: (nic.mac,),
+    ),
+    "nodes": Noun(
+        "node",
+        _list("/nodes", "object_views.NodeView"),
+        "name kind status health topology tenant networks addresses source",
+        optional="addresses",
+        names=_node_names,
+        related={
+            "interfaces": lambda node, interface: interface.node == node.name,
+            "links": lambda node, link: node.name in (link.a.partition(":")[0], link.b.partition(":")[0]),
+            "nat": lambda node, entry: entry.interface.partition(":")[0] == node.name,
+        },
+    ),
+    "interfaces": Noun(
+        "interface",
+        _list("/interfaces", "object_views.InterfaceView"),
+        "name status health topology network mac addresses linked_to portgroup acls qos source",
+        optional="addresses portgroup acls qos",
+        names=_interface_names,
+        related={
+            "rules": lambda interface, rule: rule.acl in interface.acls,
+            "nat": lambda interface, entry: entry.interface == interface.name,
+        },
+    ),
+    "acls": Noun(
+        "ACL",
+        _list("/acls:summary", "object_views.AclView"),
+        related={
+            "rules": lambda acl, rule: rule.acl == acl.name,
+            "interfaces": lambda acl, interface: acl.name in interface.acls,
+            "portgroups": lambda acl, group: acl.name in group.policy.acls,
+        },
+    ),
+    "rules": Noun("rule", _list("/acls", "views.AclRuleView"), print_list=print_rules),
+    "groups": Noun(
+        "group",
+        _list("/groups", "noun_views.GroupView"),
+        "name topology tenant members acls source",
+        optional="members",
+        cells={"members": lambda group: (*group.members, *group.addresses)},
+        related={
+            "interfaces": _is_member_of_group,
+        },
+    ),
+    "portgroups": Noun(
+        "port group",
+        _list("/portgroups", "object_views.PortGroupView"),
+        "name topology tenant policy interfaces source",
+        cells={"interfaces": lambda group: len(group.interfaces)},
+        names=lambda group: (group.name, group.name.partition("/")[2]),
+        related={"interfaces": lambda group, interface: interface.name in group.interfaces},
+    ),
+    "qos": Noun(
+        "QoS profile",
+        _list("/qos", "noun_views.QosView"),
+        "name topology limits interfaces source",
+        cells={"limits": lambda qos: settings_text(qos.profile)},
+        related={"interfaces": lambda qos, interface: interface.qos == qos.name},
+    ),
+    "nat": Noun(
+        "router, address or target with NAT",
+        _list("/nat", "object_views.NatView"),
+        "router topology kind outside address port target inside state source",
+        optional="port inside",
+        cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},
+        names=_nat_names,
+        is_table=True,
+    ),
+    "routes": Noun(
+        "router or destination",
+        _list("/routes", "object_views.RouteView"),
+        "router topology kind to via network source",
+        names=lambda route: (route.router, route.to, route.via, route.network),
+        is_table=True,
+    ),
+    "subnets": Noun(
+        "subnet",
+        _read_subnets,
+        "network topology subnet range size used reserved free leased",
+        optional="range",
+        cells={
+            "range": lambda subnet: subnet.ranges,
+            "size": lambda subnet: count_text(subnet.size),
+            "reserved": lambda subnet: count_text(subnet.reserved),
+            "free": lambda subnet: count_text(subnet.free),
+            "leased": lambda subnet: subnet.leased if subnet.dhcp else "-",
+        },
+        names=lambda subnet: (subnet.network, subnet.subnet),
+        is_table=True,
+    ),
+    "addresses": Noun(
+        "network, address or holder",
+        _read_addresses,
+        _ADDRESS_COLUMNS,
+        optional="mac host lease",
+        names=_address_names,
+        is_table=True,
+    ),
+    "leases": Noun(
+        "network, address or holder with DHCP",
+        lambda site: [address for address in _read_addresses(site) if address.dhcp],
+        _ADDRESS_COLUMNS,
+        cells={"lease": lambda address: address.lease or "static"},
+        names=_address_names,
+        is_table=True,
+    ),
+    "bridges": Noun(
+        "bridge",
+        _list("/bridges", "views.BridgeView"),
+        "name status health topology kind datapath ports flows",
+        cells={
+            "flows": lambda bridge: (
+                f"{bridge.flows} + {bridge.foreign_flows} not ours" if bridge.foreign_flows else bridge.flows
+            )
+        },
+        related={"ports": lambda bridge, port: (port.host, port.bridge) == (bridge.host, bridge.name)},
+    ),
+    "ports": Noun(
+        "port",
+        _list("/ports", "views.PortView"),
+        "bridge port no status health type members topology entity",
+        optional="members",
+        cells={
+            "port": lambda port: port.name,
+            "no": lambda port: port.ofport,
+            "type": lambda port: port.type or "system",
+        },
+        names=lambda port: (port.name, f"{port.bridge}/{port.name}"),
+    ),
+    "links": Noun(
+        "link",
+        _list("/links", "views.LinkView"),
+        "a b status health kind cost topology devices",
+        names=lambda link: (link.name, f"{link.a}--{link.b}", f"{link.b}--{link.a}", link.a, link.b),
+    ),
+    "health": Noun(
+        "part",
+        _list("/health", "health.HealthView"),
+        "kind name health topology entity",
+        names=lambda part: (part.name, part.kind, part.entity, _node_of(part.entity), part.host),
+        is_table=True,
+    ),
+    "tokens": Noun("token", _list("/tokens", "access.TokenView"), names=lambda token: (token.name, token.id)),
+}
+"""The nouns by their plural names. `nics`, `rules` and `subnets` are parts of the output of other nouns."""
+
+ENTITIES: Final = Noun("entity", lambda _: (), "entity status health addresses source", optional="addresses")
+"""The rows of `show topology NAME`."""

@@ -1,0 +1,73 @@
+"""Format the values of objects for tables and detailed views."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from math import log2
+from typing import TYPE_CHECKING, Any, Final
+
+from pydantic import BaseModel
+
+from vswitchctl.cli.common.output import status_text
+
+if TYPE_CHECKING:
+    from rich.text import Text
+
+    from vswitchctl.model.object_views import NatView
+    from vswitchctl.model.views import TopologyView
+
+MAX_EXACT_COUNT: Final = 2**32
+"""A table shows a larger number of addresses as a power of two."""
+
+
+def cell(value: object) -> str | Text:
+    """Format any value. A status or a health gets its colour."""
+    return status_text(value) if isinstance(value, StrEnum) else plain_text(value)
+
+
+def plain_text(value: object) -> str:
+    if isinstance(value, BaseModel):
+        return settings_text(value)
+    if isinstance(value, dict):
+        return ", ".join(f"{name}={plain_text(text)}" for name, text in value.items())
+    if isinstance(value, tuple | list):
+        return ", ".join(map(plain_text, value))
+    if isinstance(value, float):
+        return f"{value:.2f}"
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return "" if value is None else str(value)
+
+
+def settings_text(settings: BaseModel) -> str:
+    """Return the settings that differ from their defaults: 'max_rate in=10mbit out=20mbit, dscp 46'."""
+    data: dict[str, Any] = settings.model_dump(mode="json", exclude_defaults=True, exclude={"description"})
+    texts = (
+        " ".join(f"{key}={item}" for key, item in value.items())
+        if isinstance(value, dict)
+        else plain_text(value)
+        for value in data.values()
+    )
+    return ", ".join(f"{key} {text}" for key, text in zip(data, texts, strict=True))
+
+
+def generation_text(view: TopologyView) -> object:
+    """Return the stored generation, preceded by this host's generation if the hosts are not in sync."""
+    if view.applied == view.generation or view.status == "in-sync":
+        return view.generation
+    return f"{view.applied} of {view.generation}"
+
+
+def count_text(count: int) -> str:
+    """Return a number of addresses. An IPv6 subnet has too many addresses for an exact number."""
+    return str(count) if count <= MAX_EXACT_COUNT else f"~2^{log2(count):.0f}"
+
+
+def nat_target_text(view: NatView) -> str:
+    return view.target or plain_text(view.networks)
+
+
+def vm_status(view: Any) -> object:
+    """Return the first status of a VM's NICs that is not 'in-sync', if there is one."""
+    statuses = [nic.status for nic in view.nics if nic.status is not None]
+    return min(statuses, key=lambda status: status == "in-sync", default="not declared")

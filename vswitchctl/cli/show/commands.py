@@ -1,0 +1,48 @@
+"""Show the nouns that have a command of their own, by calling that command."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from inspect import signature
+from typing import Final, NamedTuple
+
+import typer
+
+from vswitchctl.errors import UserError
+
+
+class Command(NamedTuple):
+    """A function in a module of `vswitchctl.cli`, and its parameter that receives the NAME of `show`."""
+
+    module: str
+    function: str
+    name_parameter: str
+
+
+COMMANDS: Final = {
+    "macs": Command("macs", "macs", "mac"),
+    "connections": Command("conns", "conns", "interface"),
+    "meters": Command("meters", "meters", "bridge"),
+    "flows": Command("flows", "flows", "bridge"),
+    "migrations": Command("migrations", "migrations", "migration"),
+    "events": Command("events", "events", "entity"),
+    "tokens": Command("token", "list_tokens", ""),
+    "labs": Command("lab", "status", "lab"),
+}
+
+
+def run_command(ctx: typer.Context, plural: str, name: str | None, topology: str | None, json: bool) -> None:
+    """Run the command of a noun. The option `--host` reaches the command through the context."""
+    command = COMMANDS[plural]
+    function = getattr(import_module(f"vswitchctl.cli.{command.module}"), command.function)
+    parameters = signature(function).parameters
+    arguments: dict[str, object] = {"json": json}
+    if "ctx" in parameters:
+        arguments["ctx"] = ctx
+    if name is not None:
+        arguments[command.name_parameter] = name
+    if topology is not None:
+        if "topology" not in parameters:
+            raise UserError(f"{plural} cannot be selected by topology", "leave out --topology")
+        arguments["topology"] = topology
+    function(**arguments)

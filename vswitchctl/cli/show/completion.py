@@ -1,0 +1,52 @@
+"""Complete the noun and the name of `show` in a shell."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import typer
+
+from vswitchctl.cli.common import complete
+from vswitchctl.cli.show.nouns import NOUNS, SPELLINGS
+
+
+def _section(name: str) -> complete.Completer:
+    return complete._completing(lambda document: document[name])
+
+
+def _vms(document: complete.Document) -> Iterator[str]:
+    return (name for name, node in document["nodes"].items() if node["kind"] == "vm")
+
+
+def _portgroups(document: complete.Document) -> Iterator[str]:
+    for name, network in document["networks"].items():
+        yield from (f"{name}/{group}" for group in network["portgroups"])
+
+
+_COMPLETERS: Final[dict[str, complete.Completer]] = {
+    "topologies": complete.topologies,
+    "hosts": complete.hosts,
+    "tenants": complete.tenants,
+    "acls": complete.acls,
+    "migrations": complete.migrations,
+    "vms": complete._completing(_vms),
+    "portgroups": complete._completing(_portgroups),
+    **dict.fromkeys(("networks", "addresses", "leases"), complete.networks),
+    **dict.fromkeys(("interfaces", "connections"), complete.ends),
+    **dict.fromkeys(("bridges", "flows", "meters"), complete.bridges),
+    **dict.fromkeys(("routers", "routes", "nat"), _section("routers")),
+    **{noun: _section(noun) for noun in ("nodes", "groups", "qos")},
+}
+
+
+def complete_noun(incomplete: str) -> list[str]:
+    """Offer the plural names. Other spellings are offered only if no plural name matches."""
+    plurals = [noun for noun in SPELLINGS if noun.startswith(incomplete)]
+    return plurals or [spelling for spelling in NOUNS if spelling.startswith(incomplete)]
+
+
+def complete_name(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Offer the names of the objects of the noun that is already typed."""
+    completer = _COMPLETERS.get(NOUNS.get(str(ctx.params.get("noun")), ""))
+    return completer(ctx, incomplete) if completer else []

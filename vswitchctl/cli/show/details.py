@@ -1,0 +1,165 @@
+"""Print objects in detail: their fields, their health, their line in the file, and what belongs to them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from vswitchctl.cli.common.output import console, print_json, print_text
+from vswitchctl.cli.show.catalog import CATALOG, ENTITIES
+from vswitchctl.cli.show.cells import cell
+from vswitchctl.cli.show.noun import topologies_of
+from vswitchctl.cli.show.tables import health_of, json_of, print_objects
+from vswitchctl.errors import UserError
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.show.site import Site
+
+TITLES: Final = {
+    "acls": "ACLs", "dhcp": "DHCP domain", "id": "ID", "mac": "MAC", "mtu": "MTU", "nat": "NAT",
+    "nics": "NICs", "ofport": "OpenFlow port", "ovs_version": "Open vSwitch", "portgroup": "Port group",
+    "portgroups": "Port groups", "qos": "QoS", "uri": "URI", "uuid": "UUID",
+}  # fmt: skip
+"""The titles of fields and sections that are not just their capitalized names."""
+
+OMITTED_FIELDS: Final = frozenset({"entity", "time", "floating", "forwards"})
+"""The text omits these fields, because they are internal or a section shows them."""
+
+ENTITY_SECTIONS: Final = {"bridges": "nodes", "links": "links", "tenants": "tenants", "hosts": "hosts"}
+"""The nouns whose views have no `source`, with the section of the file that declares their objects."""
+
+MAX_CHOICES: Final = 8
+
+
+class Match(NamedTuple):
+    """An object, and the plural name of its noun."""
+
+    plural: str
+    view: Any
+
+
+def print_matches(site: Site, name: str, matches: Sequence[Match], json: bool) -> None:
+    """Print every object that has the name. JSON output is one object, so it requires a unique name."""
+    if json and len(matches) > 1:
+        commands = [_command_for(match) for match in matches[:MAX_CHOICES]]
+        more = f"; and {len(matches) - MAX_CHOICES} more" if len(matches) > MAX_CHOICES else ""
+        raise UserError(
+            f"'{name}' matches {len(matches)} objects", f"choose one: {'; '.join(commands)}{more}"
+        )
+    for position, match in enumerate(matches):
+        if position:
+            print_text("")
+        if len(matches) > 1:
+            print_text(f"--- {position + 1} of {len(matches)}: {_command_for(match)}")
+        if match.plural == "topologies":
+            print_topology(site, match.view.name, json)
+        elif json:
+            print_json(_json_details(site, match))
+        else:
+            _print_details(site, match)
+
+
+def print_topology(site: Site, name: str, json: bool) -> None:
+    """Print a topology and each of its entities."""
+    detail, noun = site.client.topology(name), CATALOG["topologies"]
+    if json:
+        entities = [json_of(site, ENTITIES, entity, name) for entity in detail.entities]
+        print_json({**dict(detail), "view": json_of(site, noun, detail.view), "entities": entities})
+        return
+    print_objects(site, noun, [detail.view])
+    print_text("")
+    if detail.entities:
+        print_objects(site, ENTITIES, detail.entities, name)
+    else:
+        console(err=True).print("no entities")
+
+
+def _command_for(match: Match) -> str:
+    """Return the command that shows only this object."""
+    view = match.view
+    name = getattr(view, "uuid", "") or next(iter(CATALOG[match.plural].names(view)))
+    prefix = f"{view.topology}/" if getattr(view, "topology", "") else ""
+    is_per_host = match.plural in ("vms", "bridges", "ports", "links") and view.host
+    return f"vswitchctl show {match.plural} {prefix}{name}" + (f" --host {view.host}" if is_per_host else "")
+
+
+def _related(site: Site, match: Match) -> Iterator[tuple[str, list[Any]]]:
+    """Yield each related noun with those of its objects that belong to the match."""
+    topology = getattr(match.view, "topology", None)
+    for plural, belongs in CATALOG[match.plural].related.items():
+        candidates = (view for view in CATALOG[plural].read(site) if topology in (None, view.topology))
+        yield plural, [view for view in candidates if belongs(match.view, view)]
+
+
+def _source(site: Site, match: Match) -> str | None:
+    """Return the 'file:line' that declares an object. A VM or a host can be declared in several files."""
+    view = match.view
+    if hasattr(view, "source"):
+        return view.source  # type: ignore[no-any-return]
+    if match.plural == "vms":
+        wanted = {(nic.topology, nic.entity) for nic in view.nics if nic.topology}
+    elif match.plural == "ports":
+        wanted = {(view.topology, view.entity)}
+    elif match.plural in ENTITY_SECTIONS:
+        topologies = topologies_of(view) or list(getattr(view, "applied", {}))
+        wanted = {(topology, f"{ENTITY_SECTIONS[match.plural]}/{view.name}") for topology in topologies}
+    else:
+        return None
+    sources = (
+        entity.source
+        for topology in sorted({topology for topology, _ in wanted})
+        for entity in site.client.topology(topology).entities
+        if (topology, entity.entity) in wanted and entity.source
+    )
+    return ", ".join(dict.fromkeys(sources)) or None
+
+
+def _json_details(site: Site, match: Match) -> dict[str, object]:
+    related = {
+        plural: [json_of(site, CATALOG[plural], view) for view in views]
+        for plural, views in _related(site, match)
+    }
+    fields = json_of(site, CATALOG[match.plural], match.view)
+    return {**fields, "source": _source(site, match), "related": related}
+
+
+def _print_details(site: Site, match: Match) -> None:
+    from rich.text import Text
+
+    related = {plural: views for plural, views in _related(site, match) if views}
+    lines = [(f"{_title(name)}:", cell(value)) for name, value in _fields(site, match, related).items()]
+    lines = [(title, text) for title, text in lines if text]
+    width, terminal = max(len(title) for title, _ in lines) + 1, console()
+    for title, text in lines:
+        terminal.print(Text.assemble((title.ljust(width), "bold"), text), soft_wrap=True)
+    # A column that would only repeat the object's own name is left out.
+    repeated = ("topology", CATALOG[match.plural].label) if hasattr(match.view, "topology") else ()
+    for plural, views in related.items():
+        print_text("")
+        print_text(f"{_title(plural)}:")
+        print_objects(site, CATALOG[plural], views, without=repeated)
+    if match.plural == "acls" and not related.keys() & {"interfaces", "portgroups"}:
+        print_text("")
+        print_text("No interface or port group uses this ACL.")
+
+
+def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str, object]:
+    """Return the fields for the text, beginning with the name and ending with the state."""
+    noun, view = CATALOG[match.plural], match.view
+    fields: dict[str, object] = {"name": next(iter(noun.names(view))), **dict(view)}
+    if match.plural == "vms":
+        del fields["domain"]
+        fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
+    omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
+    if match.plural == "ports":  # The entity of a port is the link or network that the port serves.
+        omitted.remove("entity")
+    if not fields.get("domain"):
+        omitted.add("joined")
+    fields = {name: value for name, value in fields.items() if name not in {*omitted, "source"}}
+    if health := health_of(site, noun, view):
+        fields |= {"health": health.health, "health_reason": health.reason, "remedy": health.remedy}
+    return {**fields, "source": _source(site, match)}
+
+
+def _title(name: str) -> str:
+    return TITLES.get(name) or name.replace("_", " ").capitalize()

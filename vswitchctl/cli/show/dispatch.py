@@ -1,0 +1,181 @@
+"""Decide what the arguments of `show` mean, and find the objects that they name."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any, Final
+
+import typer
+
+from vswitchctl.cli.common.output import console, print_json
+from vswitchctl.cli.common.topology_argument import applied_names, may_be_file, topology_name
+from vswitchctl.cli.show import suggestions
+from vswitchctl.cli.show.catalog import CATALOG
+from vswitchctl.cli.show.commands import COMMANDS, run_command
+from vswitchctl.cli.show.details import Match, print_matches, print_topology
+from vswitchctl.cli.show.nouns import NOUNS
+from vswitchctl.cli.show.tables import json_of, print_objects
+from vswitchctl.errors import NotFound, Unreachable, UserError
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.show.site import Site
+
+LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
+"""Without a name, these nouns list the objects of another entry of the catalog."""
+
+EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
+"""The words that follow 'no' if a list is empty and the plural name would be unclear."""
+
+SEARCHED: Final = (
+    ("topologies", "hosts", "tenants", "networks", "routers", "acls", "groups", "qos", "nodes"),
+    ("vms",),
+    ("interfaces", "portgroups"),
+    ("ports", "links"),
+)
+"""The nouns in which a name without a noun is searched. The first group with a match ends the search."""
+
+
+def show_objects(ctx: typer.Context, site: Site, word: str, name: str | None, json: bool) -> None:
+    """Run `show WORD [NAME]`. The word is a noun, or else the name of an object, an address or a file."""
+    plural = NOUNS.get(word)
+    if plural is None:
+        _show_without_noun(ctx, site, word, name, json)
+    elif plural in COMMANDS and (name is None or plural not in CATALOG):
+        run_command(ctx, plural, name, site.topology, json)
+    elif name is None:
+        _show_list(site, plural, json)
+    elif plural == "topologies" and (name != "list" or name in applied_names(site.client)):
+        print_topology(site, topology_name(site.client, name), json)
+    else:
+        _show_named(ctx, site, plural, name, json)
+
+
+def _show_list(site: Site, plural: str, json: bool) -> None:
+    listed = LISTED_AS.get(plural, plural)
+    _print_list(site, listed, CATALOG[listed].read(site), json, EMPTY_LISTS.get(plural, plural))
+
+
+def _print_list(site: Site, plural: str, views: Sequence[Any], json: bool, description: str) -> None:
+    noun = CATALOG[plural]
+    if json:
+        print_json([json_of(site, noun, view) for view in views])
+    elif views:
+        print_objects(site, noun, views)
+    else:
+        console(err=True).print(f"no {description}")
+
+
+def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bool) -> None:
+    noun = CATALOG[plural]
+    views = noun.read(site)
+    selected = noun.select(views, name)
+    if noun.is_table:
+        selected = selected or _rows_with_address(views, name)
+        if selected or _is_owner_without_rows(site, plural, name):
+            _print_list(site, plural, selected, json, f"{EMPTY_LISTS.get(plural, plural)} for '{name}'")
+            return
+    matches = [Match(plural, view) for view in selected]
+    if plural == "vms" and not matches:  # The VM's host may be down, but its node is still known.
+        matches = [match for match in _search(site, "nodes", name) if match.view.kind == "vm"]
+    if matches:
+        print_matches(site, name, matches, json)
+    elif name == "list":
+        show_objects(ctx, site, plural, None, json)
+    else:
+        if plural != "tokens" and (name in applied_names(site.client) or _is_file(name)):
+            remedy = f"to select a topology, run: vswitchctl show {plural} --topology {name}"
+        elif noun.is_table and _is_address(name):
+            remedy = f"list all rows: vswitchctl show {plural}"
+        else:
+            remedy = suggestions.remedy_for_name(noun, views, name)
+        raise NotFound(f"no {noun.label} '{name}'{suggestions.missing_hosts_text(site)}", remedy)
+
+
+def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
+    """Return the rows whose address or range contains the IP address, however that is spelled."""
+    if not _is_address(text):
+        return []
+    from vswitchctl.topology.address_spans import Span
+
+    span = Span.of(text)
+    return [view for view in views if getattr(view, "address", "") and Span.of(view.address).covers(span)]
+
+
+def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
+    """Check whether the name is that of a network or router which exists but has no row in the table."""
+    owner = {"addresses": "networks", "leases": "networks", "nat": "routers", "routes": "routers"}.get(plural)
+    return owner is not None and bool(_search(site, owner, name))
+
+
+def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | None, json: bool) -> None:
+    if name is None and _is_address(word):
+        _show_named(ctx, site, "addresses", word, json)
+        return
+    try:
+        matches = _search_all(site, word) if name is None else []
+    except Unreachable:
+        if suggestions.similar_noun(word) is None:
+            raise
+        raise suggestions.unknown_noun(word, name) from None
+    if matches:
+        print_matches(site, word, matches, json)
+    elif name is None and (_is_file(word) or (may_be_file(word) and "." in word)):
+        print_topology(site, topology_name(site.client, word), json)
+    elif word.lower() in NOUNS:
+        show_objects(ctx, site, word.lower(), name, json)
+    elif name is not None:
+        raise suggestions.unknown_noun(word, name)
+    else:
+        names = [
+            known
+            for plural in (*SEARCHED[0], *SEARCHED[1])
+            for view in _readable(site, plural)
+            for known in CATALOG[plural].all_names(view)
+        ]
+        raise suggestions.unknown_word(word, names)
+
+
+def _search_all(site: Site, name: str) -> list[Match]:
+    """Return the objects of any noun that have the name."""
+    for group in SEARCHED:
+        if matches := [match for plural in group for match in _search(site, plural, name)]:
+            break
+    # libvirt knows more about a VM than its node does.
+    if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
+        vms = _search(site, "vms", name)
+        nics = {(nic.topology, nic.entity.partition(":")[0]) for vm in vms for nic in vm.view.nics}
+        others = (
+            match
+            for match in matches
+            if match.plural != "nodes" or (match.view.topology, f"interfaces/{match.view.name}") not in nics
+        )
+        return [*others, *vms]
+    return matches
+
+
+def _search(site: Site, plural: str, name: str) -> list[Match]:
+    return [Match(plural, view) for view in CATALOG[plural].select(_readable(site, plural), name)]
+
+
+def _readable(site: Site, plural: str) -> Sequence[Any]:
+    """Return the objects of a noun. A tenant may not list hosts, and a host may have no libvirt."""
+    try:
+        return CATALOG[plural].read(site)
+    except (UserError, Unreachable) as error:
+        if plural == "vms" or (plural == "hosts" and isinstance(error, UserError)):
+            return ()
+        raise
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_file(text: str) -> bool:
+    return os.path.isfile(text)  # noqa: PTH113 - Path.is_file raises if the directory is not readable.

@@ -1,0 +1,83 @@
+"""Combine the addresses of networks with the health of the VMs, to tell which leases the VMs have taken.
+
+Each host probes its VMs at their addresses. A VM that replies at the address which DHCP offers to it has
+taken its lease.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Literal
+
+from vswitchctl.model.health import Health, HealthView
+from vswitchctl.model.object_views import AddressView, SubnetView
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.show.site import Site
+
+LeaseState = Literal["", "taken", "not taken", "inactive", "unknown"]
+
+
+class LeasedAddress(AddressView):
+    """An address with the state of its lease. The state is empty unless DHCP offers the address to a VM."""
+
+    lease: LeaseState = ""
+    lease_reason: str = ""
+
+
+class LeasedSubnet(SubnetView):
+    """A subnet with the number of leases that VMs have taken."""
+
+    leased: int = 0
+
+
+def read_addresses(site: Site) -> list[LeasedAddress]:
+    addresses: Sequence[AddressView] = site.read("/addresses", "object_views.AddressView")
+    parts: Sequence[HealthView] = ()
+    if any(map(_is_offered_to_vm, addresses)):
+        parts = site.read("/health", "health.HealthView", kind="vm-interface")
+    health = {(part.topology, part.entity, part.host): part for part in parts}
+    return [
+        _with_lease(address, health.get((address.topology, address.entity, address.host)))
+        for address in addresses
+    ]
+
+
+def read_subnets(site: Site) -> list[LeasedSubnet]:
+    subnets: Sequence[SubnetView] = site.read("/subnets", "object_views.SubnetView")
+    addresses = read_addresses(site) if any(subnet.dhcp for subnet in subnets) else ()
+    leased = Counter((row.topology, row.network, row.subnet) for row in addresses if row.lease == "taken")
+    return [
+        LeasedSubnet(**dict(subnet), leased=leased[subnet.topology, subnet.network, subnet.subnet])
+        for subnet in subnets
+    ]
+
+
+def lease_state(address: str, part: HealthView | None) -> LeaseState:
+    """Return the state of a lease. `part` is the health of the VM's interface, if its host reported it."""
+    if part is None or part.health in (Health.UNKNOWN, Health.UNCHECKED):
+        return "unknown"
+    if part.health is Health.INACTIVE:
+        return "inactive"
+    if part.health is Health.OK:
+        return "taken"
+    # The fault may affect only large packets or only the other IP version.
+    for blockage in part.blocks:
+        if blockage.ip_version:
+            return "not taken" if blockage.ip_version == (6 if ":" in address else 4) else "taken"
+        if blockage.larger_than:
+            return "taken"
+    return "not taken" if part.health is Health.DOWN else "unknown"
+
+
+def _is_offered_to_vm(address: AddressView) -> bool:
+    return address.dhcp and address.kind == "vm"
+
+
+def _with_lease(address: AddressView, part: HealthView | None) -> LeasedAddress:
+    if not _is_offered_to_vm(address):
+        return LeasedAddress(**dict(address))
+    state = lease_state(address.address, part)
+    reason = f"host {address.host} has not reported on {address.holder}" if part is None else part.reason
+    return LeasedAddress(**dict(address), lease=state, lease_reason="" if state == "taken" else reason)

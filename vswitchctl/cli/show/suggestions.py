@@ -1,0 +1,65 @@
+"""Build the errors of `show` for unknown nouns and names.
+
+The functions import `vswitchctl.topology` only when they run, because that package is slow to import.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from vswitchctl.cli.show.nouns import NOUNS, SPELLINGS
+from vswitchctl.errors import NotFound, UserError
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.show.noun import Noun
+    from vswitchctl.cli.show.site import Site
+
+ALL_NOUNS: Final = f"the nouns are {', '.join(SPELLINGS)}"
+
+MIN_SIMILARITY: Final = 0.7
+"""There are many short nouns, so a lower similarity would suggest a noun for almost any word."""
+
+
+def similar_noun(word: str) -> str | None:
+    from vswitchctl.topology.nearest import nearest
+
+    return nearest(word, NOUNS, cutoff=MIN_SIMILARITY)
+
+
+def unknown_noun(word: str, name: str | None) -> UserError:
+    """Return the error for a word that must be a noun."""
+    if name in NOUNS:
+        remedy = f"give the noun first: vswitchctl show {name} {word}"
+    else:
+        similar = similar_noun(word)
+        remedy = f"did you mean '{similar}'?" if similar else ALL_NOUNS
+    return UserError(f"'{word}' is not a noun of 'show'", remedy)
+
+
+def unknown_word(word: str, names: Sequence[str]) -> NotFound:
+    """Return the error for a word that could be a noun or one of the names."""
+    from vswitchctl.topology.nearest import nearest
+
+    similar = nearest(word, [*NOUNS, *names], cutoff=MIN_SIMILARITY) or nearest(word, names)
+    remedy = f"did you mean '{similar}'?" if similar else ALL_NOUNS
+    return NotFound(f"'{word}' is neither a noun nor the name of an object", remedy)
+
+
+def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
+    """Suggest a similar name of the objects, or else list their usual names."""
+    from vswitchctl.topology.nearest import list_some, nearest
+
+    usual_names = list(dict.fromkeys(next(iter(noun.names(view))) for view in views))
+    all_names = dict.fromkeys([*usual_names, *(known for view in views for known in noun.all_names(view))])
+    if similar := nearest(name, all_names):
+        return f"did you mean '{similar}'?"
+    return f"choose from {list_some(usual_names)}" if usual_names else "there is none yet"
+
+
+def missing_hosts_text(site: Site) -> str:
+    """Return the words that qualify 'no such object' if some hosts did not reply."""
+    from vswitchctl.topology.nearest import list_some
+
+    hosts = sorted(site.missing_hosts.keys() - {"*"})
+    return f" on the hosts that replied (no reply from {list_some(hosts)})" if hosts else ""

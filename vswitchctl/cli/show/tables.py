@@ -1,0 +1,105 @@
+"""Print a list of objects as a table or as JSON, with their status, their health and the reasons for both."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, Final
+
+from vswitchctl.cli.common.output import console, print_table, print_text, status_text
+from vswitchctl.cli.show.cells import cell
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.show.noun import Noun
+    from vswitchctl.cli.show.site import Site
+    from vswitchctl.model.health import HealthView
+
+MAX_NAMED: Final = 3
+"""If more objects than this have the same reason, the reason is printed only once."""
+
+
+def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthView | None:
+    """Return the health of an object, or None if it has none. `topology` is needed for an EntityStatus."""
+    if hasattr(view, "is_fault"):
+        return view  # type: ignore[no-any-return]
+    return site.health.health_of(view, topology) if noun.has_health else None
+
+
+def json_of(site: Site, noun: Noun, view: Any, topology: str = "") -> dict[str, object]:
+    """Return the fields of an object, together with its health if its noun has one."""
+    fields: dict[str, object] = view.model_dump(mode="json")
+    if not noun.has_health:
+        return fields
+    health = health_of(site, noun, view, topology)
+    return {
+        **fields,
+        "health": None if health is None else health.health,
+        "health_reason": "" if health is None else health.reason,
+    }
+
+
+def print_objects(
+    site: Site, noun: Noun, views: Sequence[Any], topology: str = "", without: Sequence[str] = ()
+) -> None:
+    """Print a table of one or more objects, followed by their problems. `without` lists columns to omit."""
+    if noun.print_list is not None:
+        noun.print_list(views)
+        return
+    health = [health_of(site, noun, view, topology) for view in views]
+    names = [name for name in noun.columns.split() if name not in without]
+    if "host" not in names and len({getattr(view, "host", "") for view in views} - {""}) > 1:
+        names.insert(0, "host")
+    columns = {
+        name: [cell(part and part.health) for part in health]
+        if name == "health"
+        else [cell(noun.cells.get(name, attrgetter(name))(view)) for view in views]
+        for name in names
+    }
+    optional = {"health", *noun.optional.split()}
+    columns = {name: cells for name, cells in columns.items() if name not in optional or any(cells)}
+    print_table([name.replace("_", " ").upper() for name in columns], zip(*columns.values(), strict=True))
+    _print_status_reasons(views)
+    _print_health_reasons(health)
+    for note in dict.fromkeys(note for view in views for note in _notes(view)):
+        print_text(note)
+
+
+def _print_status_reasons(views: Sequence[Any]) -> None:
+    """Print why objects are not in sync. A reason that many objects share is printed once."""
+    from rich.text import Text
+
+    labels_by_reason: dict[tuple[str, str], list[str]] = {}
+    for view in (part for whole in views for part in getattr(whole, "nics", (whole,))):
+        if getattr(view, "status", None) and view.reason:
+            label = getattr(view, "entity", None) or view.name
+            labels_by_reason.setdefault((view.status, view.reason), []).append(label)
+    terminal = console()
+    for (status, reason), labels in labels_by_reason.items():
+        named = labels if len(labels) <= MAX_NAMED else labels[:1]
+        more = f" and {len(labels) - 1} more are " if len(labels) > MAX_NAMED else " is "
+        for label in named:
+            terminal.print(Text.assemble((label, "bold"), more, status_text(status), f": {reason}"))
+
+
+def _print_health_reasons(health: Sequence[HealthView | None]) -> None:
+    """Print the reason of each fault once."""
+    from rich.text import Text
+
+    faults = {(part.health, part.reason): None for part in health if part and part.is_fault and part.reason}
+    for state, reason in faults:
+        console().print(Text.assemble(status_text(state), f": {reason}"))
+
+
+def _notes(view: Any) -> Iterator[str]:
+    """Yield what the columns cannot say about an object."""
+    if getattr(view, "confirm_by", None) is not None:
+        yield (
+            f"{view.name} is rolled back at {view.confirm_by.astimezone():%H:%M:%S} unless confirmed: "
+            f"vswitchctl confirm {view.name}"
+        )
+    if getattr(view, "problem", ""):
+        yield f"{view.domain}: {view.problem}"
+    if getattr(view, "state", "") == "waiting":
+        yield f"waiting: {view.target} matches no VM with an IPv4 address yet"
+    if getattr(view, "lease", "") in ("not taken", "unknown"):
+        yield f"{view.lease}: {view.lease_reason}"
