@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from ipaddress import IPv4Address
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from tests.support.samples.passes import Passes
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.acls import AclSets, acl_rules
 from vswitchctl.compiler.routing import switch_routers
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member, node_name
 from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.passes import Doings, Pass, outcomes
+from vswitchctl.reconcile.revoked_connections import Revoked
 from vswitchctl.topology.free_addresses import NetworkAddresses
 from vswitchctl.topology.graph import wires
 from vswitchctl.topology.load import load_text
@@ -236,3 +240,26 @@ def test_notes_and_tenants_know_references() -> None:
     assert len(policy_notes(load_text(SITE.replace("  db:\n    - {", hiding)))) == 4
     part = own(joined().topology, "shop")
     assert part is not None and "groups/front" in part.entities
+
+
+def test_connections_are_checked_after_the_pass_that_removes_a_member(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    intent, passes, checked = {"site": joined(member(5))}, Passes(), list[str | None]()
+    loop: Any = SimpleNamespace(host="", current=passes.current)
+    revoked = Revoked(lambda: intent, loop, loop)
+    monkeypatch.setattr(revoked, "_end_translated", lambda stored, _: checked.append(inner(stored.topology)))
+    monkeypatch.setattr(revoked, "wake", revoked._look)
+
+    def finish_pass() -> None:
+        before, step = passes.state
+        passes.state = Pass(outcomes=outcomes(intent, {}, {}, {}, {})), step
+        revoked.passed(before, passes.state[0], Doings())
+
+    finish_pass()
+    intent["site"] = joined()
+    revoked.wake()
+    assert checked == ["10.1.0.5:0"], "the old flows would create the connections again"
+    finish_pass()
+    finish_pass()
+    assert checked == ["10.1.0.5:0", None]
