@@ -20,11 +20,13 @@ from vswitchctl.model.topology import (
     Topology,
     Vm,
     link_name,
+    split_end,
 )
 from vswitchctl.model.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.address_pools import bare
 from vswitchctl.topology.checks.automatic_addresses import taken_over
 from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.source import Path
 from vswitchctl.topology.validate import issues
 
 
@@ -86,7 +88,7 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
             listed = ", ".join(bridges[:8]) or "none"
             raise UserError(
                 f"which bridge is '{end}' linked to? The topology has: {listed}",
-                f"add links: [{{ends: ['{end}', BRIDGE]}}]",
+                f"add links: [{{ends: ['{end}', BRIDGE]}}]; in a node's file, 'bridge: BRIDGE' does the same",
             )
 
 
@@ -109,9 +111,22 @@ def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[
         if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):
             link = part.links[path[1]]
             path = ("links", link_name(link), *path[2:])
-            issue = issue._replace(path=("links", whole.links.index(link), *path[2:]))  # noqa: PLW2901
+            issue = issue._replace(path=_link_path(whole, name, link, path[2:]))  # noqa: PLW2901
         if issue.severity == "error":
             yield (path, issue.message), issue
+
+
+def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
+    """Return the path under which an issue of a link is reported.
+
+    A link of the changed node is reported at its interface. The link's number in the stored topology would
+    mean nothing to the user, who may have written only a `bridge` key.
+    """
+    for end in link.ends:
+        node, interface = split_end(end)
+        if node == name:
+            return ("nodes", name, "interfaces", interface) if whole.interface(end) else ("nodes", name)
+    return ("links", whole.links.index(link), *inside)
 
 
 def part_with(topology: Topology, names: Collection[str]) -> Topology:
