@@ -130,12 +130,16 @@ def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: Nod
             if key.bridge not in (None, bridge):
                 expansion.report(key.origin, *_conflict(node, name, device, bridge))
                 expansion.omit_link()
-    key = keys.of_node
-    if key and key.bridge and key.bridge not in bridges and not keys.of_interfaces:
-        reason = "has no interfaces" if not names else "has other links for all its interfaces under 'links'"
-        message = f"'bridge: {key.bridge}' has no effect, because '{node}' {reason}"
-        remedy = "remove the key, or " + ("add an interface" if not names else "remove those links")
-        expansion.report(key.origin, message, remedy, "warning")
+    if keys.of_node and keys.of_node.bridge not in (None, *bridges) and not keys.of_interfaces:
+        _warn_of_unused(expansion, node, keys.of_node, has_interfaces=bool(names))
+
+
+def _warn_of_unused(expansion: Expansion, node: str, key: BridgeKey, *, has_interfaces: bool) -> None:
+    reason, remedy = "has no interfaces", "add an interface"
+    if has_interfaces:
+        reason, remedy = "has other links for all its interfaces under 'links'", "remove those links"
+    message = f"'bridge: {key.bridge}' has no effect, because '{node}' {reason}"
+    expansion.report(key.origin, message, f"remove the key, or {remedy}", "warning")
 
 
 def _conflict(node: str, interface: str, device: str, bridge: str | None) -> tuple[str, str]:
