@@ -71,7 +71,7 @@ def test_a_restart_loses_no_packet_and_touches_no_server(applied: Stack) -> None
     begun = time.monotonic()
     command = ("ip", "netns", "exec", "a", "ping", "-i", "0.01", "-c", "800", "-W", "1", "10.1.0.12")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as pinging:
-        assert applied.cli("restart").split() == ["daemon"]
+        assert applied.cli("restart") == "Restarted the daemon.\n"
         took = time.monotonic() - begun
         assert applied.daemon_pid() != daemon
         until(lambda: applied.in_sync("going"), "in sync")
@@ -108,15 +108,15 @@ def test_up_after_a_kill_starts_another_daemon(applied: Stack) -> None:
         pid = applied.daemon_pid()
         os.kill(pid, signal.SIGTERM)
         assert Path(f"/proc/{pid}").exists()
-        assert "already" not in applied.cli("up")
+        assert applied.cli("up").splitlines()[-1] == "Started the daemon."
     assert applied.daemon_pid() != pid
     assert applied.get("/topologies")
-    assert "already running" in applied.cli("up")
+    assert "The daemon was already running." in applied.cli("up")
 
 
 def test_restart_is_up_without_a_daemon_and_leaves_that_of_a_service(stack: Stack) -> None:
     stack.kill_daemon()
-    assert "daemon" in stack.cli("restart").split()
+    assert "Started the daemon." in stack.cli("restart")
     assert stack.get("/hosts")
     (stack.run_dir / "daemon.pid").rename(stack.run_dir / "kept.pid")  # as `vswitchctl run` has none
     said = stack.call("restart")

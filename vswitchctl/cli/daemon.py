@@ -32,7 +32,7 @@ def run(
         ),
     ] = None,
 ) -> None:
-    """Run the daemon in the foreground, as its systemd unit does."""
+    """Run the daemon in the foreground. The systemd unit uses this command."""
     _require_root("run")
     settings = context.settings(ctx, host=host, intent_remote=database)
     before_imports()
@@ -54,9 +54,10 @@ def before_imports() -> None:
 
 
 def up(ctx: typer.Context, json: JsonOption = False) -> None:
-    """Start everything: the databases, Open vSwitch where none runs, and the daemon.
+    """Start the daemon and everything that it needs.
 
-    Databases and Open vSwitch that it started are started again when they die.
+    The command starts the intent database, and a private Open vSwitch if the system runs none. If one of
+    these processes dies, it is started again.
     """
     _require_root("up")
     settings = context.settings(ctx)
@@ -66,9 +67,10 @@ def up(ctx: typer.Context, json: JsonOption = False) -> None:
 
 
 def restart(ctx: typer.Context, json: JsonOption = False) -> None:
-    """Restart the daemon alone: for a new version, or other settings. Networks go on forwarding.
+    """Restart the daemon without interrupting traffic.
 
-    It keeps the settings that it was started with; VSWITCHCTL_* variables that are set now replace them.
+    Use this command after an upgrade, or to change settings. The daemon keeps the settings that it was
+    started with, and the VSWITCHCTL_* variables that are set now override them.
     """
     _require_root("restart")
     settings = context.settings(ctx)
@@ -80,14 +82,14 @@ def restart(ctx: typer.Context, json: JsonOption = False) -> None:
 def down(
     ctx: typer.Context,
     purge: Annotated[
-        bool, typer.Option("--purge", help="Remove every topology and all that it made, too.")
+        bool, typer.Option("--purge", help="Also delete all topologies and their devices.")
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Stop the daemon and what `up` started with it: databases, and a private Open vSwitch with all traffic.
+    """Stop the daemon and everything that `up` started.
 
-    Devices and namespaces stay for the next `up`. An Open vSwitch of the system goes on forwarding. To stop
-    no traffic, use restart.
+    If `up` started a private Open vSwitch, all traffic stops. The system's Open vSwitch keeps forwarding.
+    Devices and namespaces remain for the next `up`. To keep the traffic flowing, use `restart` instead.
     """
     _require_root("down")
     settings = context.settings(ctx)
@@ -96,12 +98,13 @@ def down(
     _report(partial(launch.down, settings, purge), json)
 
 
-def _report(work: Callable[[Callable[[str], None]], None], json: bool) -> None:
-    """Print each step as it begins, or all of them in one document."""
+def _report(work: Callable[[Callable[[str], None], Callable[[str], None]], None], json: bool) -> None:
+    """Print a sentence for each thing that was done, or one JSON document with the steps and sentences."""
     steps: list[str] = []
-    work(steps.append if json else lambda step: print_lines([step]))
+    messages: list[str] = []
+    work(steps.append, messages.append if json else lambda message: print_lines([message]))
     if json:
-        print_json({"steps": steps})
+        print_json({"steps": steps, "messages": messages})
 
 
 def _require_root(verb: str) -> None:

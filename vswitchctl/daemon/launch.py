@@ -41,17 +41,26 @@ LOOK_SECONDS = 0.1
 """Interval of checks of a daemon that starts or ends."""
 
 Report = Callable[[str], None]
+"""Receives text. A `report` receives the label of each step when the step begins. The labels are released in
+the JSON output, so they do not change. A `tell` receives a sentence for each thing that was done."""
+
+OVS_PROCESSES = ("ovsdb-server", "ovs-vswitchd")
 
 SYSTEM = "unix:/run/openvswitch/db.sock"
 """The database of the system's Open vSwitch."""
 
 
-def up(settings: Settings, report: Report) -> None:
+def _ignore(_: str) -> None:
+    """Discard a sentence that the caller does not need."""
+
+
+def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     """Start what does not run yet: databases, switch, daemon. Raises UserError."""
     service = _service(settings)
     if service is not None:
         report("the service is already running" if service.running else "service")
         service.start()
+        tell(_start_sentence("the vswitchctl service", was_running=service.running))
         if not system_ovs_running(settings.renewed()):
             raise UserError(
                 "the service uses the system's Open vSwitch, which does not run", start_remedy(SYSTEM)
@@ -59,22 +68,39 @@ def up(settings: Settings, report: Report) -> None:
         return
     settings.make_directories()
     embedded = Embedded(settings)
+    before = embedded.status()
     report("intent database")
     embedded.up_intent()
+    if embedded.serves_intent:
+        tell(_start_sentence("the intent database", was_running=before["intent"] is not None))
+    else:
+        tell(f"The daemon uses the intent database at {settings.intent_remote}.")
     if system_ovs_running(settings):
         report("Open vSwitch of the system is running; using it")
+        tell("The system's Open vSwitch is running, and vswitchctl uses it.")
     else:
         report("Open vSwitch (private)")
         embedded.up_ovs()
+        tell(
+            _start_sentence(
+                "the private Open vSwitch", was_running=all(before[name] for name in OVS_PROCESSES)
+            )
+        )
     if _runs(settings):
         report("daemon is already running")
         start_supervisor(settings)
+        tell(_start_sentence("the daemon", was_running=True))
         return
     report("daemon")
     _start_daemon(settings)
+    tell(_start_sentence("the daemon", was_running=False))
 
 
-def restart(settings: Settings, report: Report) -> None:
+def _start_sentence(subject: str, *, was_running: bool) -> str:
+    return f"{subject[0].upper()}{subject[1:]} was already running." if was_running else f"Started {subject}."
+
+
+def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     """Restart the daemon with its former settings, overridden by those that are given now.
 
     Databases and Open vSwitch keep running; without a daemon this is `up`. Raises UserError for a daemon that
@@ -84,6 +110,7 @@ def restart(settings: Settings, report: Report) -> None:
     if service is not None:
         report("service")
         service.restart()
+        tell(f"{'Restarted' if service.running else 'Started'} the vswitchctl service.")
         return
     pid = read_pid(_pidfile(settings), "vswitchctl")
     if pid is None and answers(settings.api_socket):
@@ -92,12 +119,13 @@ def restart(settings: Settings, report: Report) -> None:
             "restart it as it was started; the service: sudo systemctl restart vswitchctl",
         )
     if pid is None:
-        up(settings, report)
+        up(settings, report, tell)
         return
     settings = settings.completed(_environment(pid))
     report("daemon")
     end_process(pid)
     _start_daemon(settings)
+    tell("Restarted the daemon.")
 
 
 def _service(settings: Settings) -> Service | None:
@@ -198,7 +226,7 @@ def _last_line(log: Path) -> str:
     return lines[-1] if lines else "it said nothing"
 
 
-def down(settings: Settings, purge: bool, report: Report) -> None:
+def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore) -> None:
     """Stop the daemon, then what `up` started. Devices and namespaces stay for the next `up`.
 
     With `purge`, first removes the networks of every topology, and at the end databases and logs.
@@ -208,14 +236,17 @@ def down(settings: Settings, purge: bool, report: Report) -> None:
         embedded.check_purge()
     elif not system_ovs_running(settings):
         _refuse_cut_off()
-    service = Service()
-    if service.running and "run_dir" not in config_file.replaced(os.environ, ["run_dir"]):
+    service, before = Service(), embedded.status()
+    stops_service = service.running and "run_dir" not in config_file.replaced(os.environ, ["run_dir"])
+    if stops_service:
         report("service; the next boot starts it again")
         service.stop()
+        tell("Stopped the vswitchctl service. If the service is enabled, it starts again at the next boot.")
     pid = read_pid(_pidfile(settings), "vswitchctl")
     if pid is not None:
         report("daemon")
         end_process(pid)
+        tell("Stopped the daemon.")
     _pidfile(settings).unlink(missing_ok=True)
     stop_supervisor(settings)
     RestartLog(settings.run_dir).file.unlink(missing_ok=True)
@@ -230,6 +261,7 @@ def down(settings: Settings, purge: bool, report: Report) -> None:
 
         for reason in remove_networks(settings):
             report(f"left as it is: {reason}")
+            tell(f"Left as it is: {reason}")
         if not system_ovs_running(settings):
             _refuse_cut_off()  # its port could not be removed
         (settings.run_dir / FORMER_COUNTS).unlink(missing_ok=True)
@@ -238,6 +270,21 @@ def down(settings: Settings, purge: bool, report: Report) -> None:
         end_services()
         _seal_kernel_ports()
     embedded.down(purge=purge)
+    _tell_stopped(settings, before, stops_service or pid is not None, tell)
+    if purge:
+        tell("Deleted this host's networks and its stored state.")
+
+
+def _tell_stopped(settings: Settings, before: dict[str, int | None], had_daemon: bool, tell: Report) -> None:
+    """Say which servers `down` has stopped. `before` has the process ID that each server had."""
+    if any(before[name] for name in OVS_PROCESSES):
+        tell("Stopped the private Open vSwitch.")
+    if before["intent"] is not None:
+        tell("Stopped the intent database.")
+    if answers(settings.api_socket):
+        tell("The daemon is still running, because 'vswitchctl up' did not start it.")
+    elif not had_daemon and not any(before.values()):
+        tell("Nothing was running.")
 
 
 def _seal_kernel_ports() -> None:
