@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from itertools import groupby
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -13,6 +14,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import (
     console,
+    note_line,
     print_document,
     print_json,
     print_lines,
@@ -23,7 +25,11 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
+    from vswitchctl.cli.common.client import Client
     from vswitchctl.model.views import FlowView
+
+MAX_COUNTED = 10_000
+"""The maximum number of omitted flows that are counted, so that `--limit` stays fast on a large switch."""
 
 
 class Source(StrEnum):
@@ -91,7 +97,7 @@ def flows(
     ] = Form.WORDS,
     json: JsonOption = False,
 ) -> None:
-    """Show flows: what each does, the entity and line of a file that it comes from, and its hit counters."""
+    """List the OpenFlow flows. Each flow has its counters, and the line of the file that it comes from."""
     from vswitchctl.model.views import FlowView
 
     query = {
@@ -104,9 +110,29 @@ def flows(
         raise UserError("--format ofctl is text, and --json is not", "leave one out")
     with context.client(ctx) as client:
         if form is Form.OFCTL:
-            print_document(client.send("GET", "/flows", None, {**query, "format": "ofctl"}).text)
+            text = client.send("GET", "/flows", None, {**query, "format": "ofctl"}).text
+            print_document(text)
+            if len(text.splitlines()) == limit:
+                _note_omitted(client, query)
             return
         views = client.list("/flows", FlowView, **query)
+        _print_flows(views, fields, sort, json)
+        if len(views) == limit and not json:
+            _note_omitted(client, query)
+
+
+def _note_omitted(client: Client, query: dict[str, Any]) -> None:
+    """Say how many flows `--limit` has left out, if there are any."""
+    limit = query["limit"]
+    counting = {"limit": limit + MAX_COUNTED, "fields": "priority", "sort": "none", "window": None}
+    omitted = len(client.send("GET", "/flows", None, {**query, **counting}).json()) - limit
+    if omitted > 0:
+        sys.stdout.flush()
+        count = f"{'at least ' if omitted == MAX_COUNTED else ''}{omitted:,}"
+        note_line(f"--limit {limit} omits {count} more {'flow' if omitted == 1 else 'flows'}")
+
+
+def _print_flows(views: tuple[FlowView, ...], fields: str | None, sort: Sort, json: bool) -> None:
     if json:
         chosen = None if fields is None else {name.strip() for name in fields.split(",")}
         print_json([view.model_dump(mode="json", include=chosen) for view in views])

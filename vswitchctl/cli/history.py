@@ -11,7 +11,7 @@ from vswitchctl.cli.apply import TIMEOUT, confirm, finish
 from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption, YesOption
-from vswitchctl.cli.common.output import print_document, print_json, print_table
+from vswitchctl.cli.common.output import note_line, print_document, print_json, print_table
 from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import NotFound, UserError
 
@@ -20,8 +20,12 @@ if TYPE_CHECKING:
 
 COLUMNS = ("GENERATION", "WHEN", "KIND", "BY", "SUMMARY")
 
+MAX_LISTED = 50
+MAX_COUNTED = 1000
+"""The list of all topologies shows the last MAX_LISTED changes. The API returns at most MAX_COUNTED."""
+
 NameArgument = Annotated[
-    str, typer.Argument(metavar="NAME", help="A topology, one that was destroyed too.", show_default=False)
+    str, typer.Argument(metavar="NAME", help="A topology, which may be destroyed.", show_default=False)
 ]
 
 
@@ -34,22 +38,22 @@ def history(
     ctx: typer.Context,
     name: Annotated[
         str | None,
-        typer.Argument(metavar="NAME", help="A topology; the latest of all without.", show_default=False),
+        typer.Argument(metavar="NAME", help="A topology. Default: all.", show_default=False),
     ] = None,
     show: Annotated[
-        int | None, typer.Option("--show", metavar="GENERATION", min=1, help="Print that one as YAML.")
+        int | None, typer.Option("--show", metavar="GENERATION", min=1, help="Print this generation.")
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the generations of a topology that are kept, the latest last, or the document of one.
+    """List the stored generations of a topology. The latest generation comes last.
 
-    Without a name: the latest changes of all topologies, of destroyed ones too.
+    Without a name, the command lists the latest changes of all topologies, including destroyed topologies.
     """
     with context.client(ctx) as client:
         if name is None:
             if show is not None:
                 raise UserError("--show needs a topology", "vswitchctl history NAME --show GENERATION")
-            views = client.changes()
+            views = client.changes(None if json else MAX_COUNTED)
         elif show is not None:
             document = client.generation(name, show)
             if json:
@@ -64,8 +68,13 @@ def history(
     if json:
         print_json(views)
     elif name is None:
-        rows = ((v.topology, str(v.generation), _when(v), v.kind, v.by, _summary(v)) for v in views)
+        rows = (
+            (v.topology, str(v.generation), _when(v), v.kind, v.by, _summary(v)) for v in views[-MAX_LISTED:]
+        )
         print_table(("TOPOLOGY", *COLUMNS), rows)
+        if len(views) > MAX_LISTED:
+            count = f"{'at least ' if len(views) == MAX_COUNTED else ''}{len(views) - MAX_LISTED:,}"
+            note_line(f"the list omits older changes ({count} more); see vswitchctl history NAME")
     else:
         print_table(COLUMNS, ((str(v.generation), _when(v), v.kind, v.by, _summary(v)) for v in views))
 
@@ -75,7 +84,7 @@ def rollback(
     name: NameArgument,
     to: Annotated[
         int | None,
-        typer.Option("--to", metavar="GENERATION", min=1, help="Which one; the one before without."),
+        typer.Option("--to", metavar="GENERATION", min=1, help="Default: the previous generation."),
     ] = None,
     wait: WaitOption = True,
     yes: YesOption = False,
@@ -83,7 +92,7 @@ def rollback(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Make a topology what it was in a former generation. Shows the plan and asks first."""
+    """Return a topology to an earlier generation. The command shows the plan and asks first."""
     with context.client(ctx) as client:
         number = to if to is not None else _before(name, client.history(name))
         plan = client.plan(client.generation(name, number))

@@ -49,7 +49,7 @@ def top(
     once: Annotated[bool, typer.Option("--once", help="Show it once, and end.")] = False,
     json: JsonOption = False,
 ) -> None:
-    """Show live rates by port, ACL rule, tenant or bridge, from the counters of the switch.
+    """Show live traffic rates by port, ACL rule, tenant or bridge.
 
     rx came into the switch by a port, tx left by it; of a rule, rx is what matched it. Without a terminal,
     and with --json, each reading follows the one before; --once is one reading.
@@ -114,7 +114,11 @@ def _live(readings: Iterator[tuple[TopView, ...]], by: By) -> None:
     with Live(console=terminal, screen=True, auto_refresh=False) as live:
         for views in readings:
             room = max(1, terminal.height - 2)
-            live.update(_table(views[:room], by), refresh=True)
+            table = _table(views[:room], by)
+            if len(views) > room:
+                table.caption = f"and {len(views) - room:,} more; --once lists all"
+                table.caption_justify = "left"
+            live.update(table, refresh=True)
 
 
 def _table(views: Sequence[TopView], by: By) -> Table:

@@ -27,10 +27,8 @@ def list_some(items: Sequence[object]) -> str:
 
 
 def one_of(name: str, known: Collection[str], introduction: str) -> str:
-    """'did you mean 'x'?', else the known names behind an introduction, else ''."""
+    """Suggest the most similar name. If there is none, list the known names, unless there are too many."""
     near = nearest(name, known)
     if near is not None:
         return f"did you mean '{near}'?"
-    return (
-        f"{introduction} {', '.join(list(known)[:MOST_LISTED])}" if 0 < len(known) <= MOST_LISTED * 2 else ""
-    )
+    return f"{introduction} {list_some(list(known))}" if 0 < len(known) <= MOST_LISTED * 2 else ""

@@ -174,11 +174,11 @@ class Client(Transport):
         with self._naming(name):
             return self.list(f"/topologies/{part(name)}/history", GenerationView)
 
-    def changes(self) -> tuple[GenerationView, ...]:
+    def changes(self, latest: int | None = None) -> tuple[GenerationView, ...]:
         """The latest generations of all topologies, ascending by time; of destroyed ones too."""
         from vswitchctl.model.noun_views import GenerationView
 
-        views = self.list("/topologies:history", GenerationView)
+        views = self.list("/topologies:history", GenerationView, latest=latest)
         return tuple(sorted(views, key=lambda view: view.time.timestamp() if view.time else 0.0))
 
     def generation(self, name: str, number: int) -> TopologyDocument:
