@@ -13,15 +13,14 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.document import read_document
 from vswitchctl.cli.common.output import console, print_document, write_binary
-from vswitchctl.errors import UserError
+from vswitchctl.cli.common.topology_argument import applied_names, may_be_file
+from vswitchctl.errors import UserError, VswitchctlError
 
 if TYPE_CHECKING:
     from vswitchctl.model.topology import Topology
 
 DRAWING_WIDTH = 120
 """Columns of a drawing in a pipe, where no terminal says how many there are."""
-
-DOCUMENT_SUFFIXES = frozenset({".yaml", ".yml", ".json", ".graphml", ".py"})
 
 
 class Picture(StrEnum):
@@ -50,7 +49,7 @@ def graph(
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Draw a topology: on the terminal, or as SVG, PNG, DOT, GraphML or node-link JSON."""
+    """Draw a topology. The formats are text for the terminal, SVG, PNG, DOT, GraphML and node-link JSON."""
     if json and picture not in (None, Picture.JSON):
         raise UserError(f"--json is --format json, and not {picture}", "name one of the two")
     chosen = Picture.JSON if json else picture or _by_suffix(output)
@@ -80,13 +79,23 @@ def _by_suffix(output: Path | None) -> Picture:
 
 
 def _find(ctx: typer.Context, what: str) -> tuple[Topology, dict[str, str]]:
-    """The topology in a file, else of that name in the daemon, then with the status of each entity."""
+    """Return the applied topology with the status of each entity, or else the topology in the file."""
     path = Path(what)
-    if path.suffix in DOCUMENT_SUFFIXES or path.exists():
+    if (may_be_file(what) or path.exists()) and not _is_applied(ctx, what):
         return read_document(path).topology, {}
     with context.client(ctx) as client:
         detail = client.topology(what)
     return detail.document, {entity.entity: entity.status.value for entity in detail.entities}
+
+
+def _is_applied(ctx: typer.Context, name: str) -> bool:
+    if "/" in name or name == "-":
+        return False
+    try:
+        with context.client(ctx) as client:
+            return name in applied_names(client)
+    except VswitchctlError:  # A file can be drawn without a daemon.
+        return False
 
 
 def _draw(topology: Topology, statuses: dict[str, str]) -> None:

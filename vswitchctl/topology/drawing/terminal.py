@@ -14,6 +14,9 @@ from rich.text import Text
 from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Overlay, Topology, Uplink, link_name
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, STATUS_MARKS, Attached, Drawing, Status
 
+WORST_FIRST = ("failed", "bypasses", "stale", "pending", "applying", "in-sync")
+"""An endpoint shows the worst status of its node, its interface and its link."""
+
 
 def to_rich(topology: Topology, status: Status | None = None) -> Group:
     """Something for `rich.print`. A colour is a tenant. status: entity -> status, marked at the entity."""
@@ -25,6 +28,7 @@ def to_rich(topology: Topology, status: Status | None = None) -> Group:
         parts.append(Columns(boxes, padding=(0, 1)))
     if drawing.trunks():
         parts.append(_trunks(drawing))
+    parts += _routers(drawing)
     loose = list(_loose(drawing))
     if loose:
         parts.append(Text.assemble(("linked to nothing: ", "yellow"), ", ".join(loose)))
@@ -88,9 +92,14 @@ def _end(drawing: Drawing, attached: Attached) -> Text:
     text = Text(attached.node, style=drawing.node_colour(node) if node else "")
     if attached.interface:
         text.append(f":{attached.interface}")
-    for entity in (f"nodes/{attached.node}", f"interfaces/{attached.node}:{attached.interface}"):
-        text.append_text(_mark(drawing.of(entity)))
-    return text.append_text(_mark(drawing.of(f"links/{link_name(attached.link)}")))
+    entities = (
+        f"nodes/{attached.node}",
+        f"interfaces/{attached.node}:{attached.interface}",
+        f"links/{link_name(attached.link)}",
+    )
+    statuses = {drawing.of(entity) for entity in entities}
+    worst = next((status for status in WORST_FIRST if status in statuses), max(statuses))
+    return text.append_text(_mark(worst))
 
 
 def _address(drawing: Drawing, attached: Attached) -> Text:
@@ -115,6 +124,14 @@ def _trunks(drawing: Drawing) -> Table:
         loop = Text("↻ in a loop", style="cyan") if name in loops else Text("the only way", style="dim")
         table.add_row(f"{a} ── {b}", link.kind, str(link.cost), loop, _mark(drawing.of(f"links/{name}")))
     return table
+
+
+def _routers(drawing: Drawing) -> Iterator[Text]:
+    for name, router in drawing.topology.routers.items():
+        text = Text(f"router {name}", style=f"bold {drawing.tenant_colour(router.tenant)}")
+        nat = f"; NAT to {router.outside}" if router.outside else ""
+        mark = _mark(drawing.of(f"routers/{name}"))
+        yield Text.assemble(text, mark, f"  {', '.join(router.networks)}{nat}")
 
 
 def _loose(drawing: Drawing) -> Iterator[str]:
