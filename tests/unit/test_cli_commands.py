@@ -272,6 +272,7 @@ def test_json_is_one_document_of_the_views(cli: CommandLine, api: Served) -> Non
 WITHOUT_JSON = {
     "run": "it is the daemon, and does not end",
     "completion": "it prints a script for a shell",
+    "help": "it prints the text of --help",
     "convert": "--to says in which format it writes",
     "schema": "it prints JSON anyway",
     "lab exec": "it prints what another command does",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -11,7 +11,15 @@ from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.later import import_when_used
+from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json
+from vswitchctl.cli.node import DryRunOption, exit_with_plan
+from vswitchctl.cli.plan import VerboseOption
+
+if TYPE_CHECKING:
+    from vswitchctl.cli.common.client import Client
+    from vswitchctl.model.intent import PolicyChange
+    from vswitchctl.model.views import PlanView
 
 Section = Literal["acls", "groups"]
 
@@ -29,7 +37,7 @@ EntryArgument = Annotated[
     typer.Argument(
         metavar="FILE",
         readable=False,
-        help="It alone as a topology file has it, or the topology file: YAML or JSON.",
+        help="A YAML or JSON file that contains only this entry, or the whole topology.",
     ),
 ]
 
@@ -39,12 +47,16 @@ SECTIONS: dict[str, Section] = {"acl": "acls", "group": "groups"}
 
 
 def register(app: typer.Typer) -> None:
-    for name in SECTIONS:
-        text = f"One {name.replace('acl', 'ACL')} of a topology, at its own cost."
+    for name, section in SECTIONS.items():
+        noun = name.replace("acl", "ACL")
+        text = f"List, show, set or remove the {noun}s of a topology."
         commands = typer.Typer(name=name, help=text, no_args_is_help=True)
-        commands.command("show")(show)
-        commands.command("set")(put)
-        commands.command("remove")(remove)
+        add_list_command(commands, section, f"the {noun}s")
+        commands.command("show", help=f"Print one {noun} in the form of a topology file.")(show)
+        commands.command("set", help=f"Add or replace one {noun}. The rest of the topology is not changed.")(
+            put
+        )
+        commands.command("remove", help=f"Remove one {noun}, if nothing refers to it.")(remove)
         app.add_typer(commands)
 
 
@@ -60,7 +72,6 @@ def show(
     name: NameArgument,
     json: JsonOption = False,
 ) -> None:
-    """Print it as a topology file has it."""
     import yaml
 
     with context.client(ctx) as client:
@@ -76,16 +87,19 @@ def put(
     topology: TopologyArgument,
     name: NameArgument,
     file: EntryArgument,
+    dry_run: DryRunOption = False,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Put it in place, and nothing else of the topology is touched."""
     import_when_used("networkx")
     from vswitchctl.topology.entry import load_entry
 
     change = load_entry(file, _section(ctx), name)
     with context.client(ctx) as client:
+        if dry_run:
+            exit_with_plan(_plan(client, topology, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)
 
 
@@ -93,13 +107,33 @@ def remove(
     ctx: typer.Context,
     topology: TopologyArgument,
     name: NameArgument,
+    dry_run: DryRunOption = False,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
+    verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Remove it, where nothing refers to it."""
     from vswitchctl.model.intent import PolicyChange
 
+    change = PolicyChange(_section(ctx), name, None)
     with context.client(ctx) as client:
-        operation = client.change_policy(topology, PolicyChange(_section(ctx), name, None))
-        finish(client, operation, timeout if wait else None, json)
+        if dry_run:
+            client.policy(topology, change.section, name)  # This call fails if the entry does not exist.
+            exit_with_plan(_plan(client, topology, change), json, verbose)
+        finish(client, client.change_policy(topology, change), timeout if wait else None, json)
+
+
+def _plan(client: Client, topology: str, change: PolicyChange) -> PlanView:
+    """Return the plan for the stored topology with one ACL or group replaced or removed."""
+    stored = client.generation(topology, client.topology(topology).view.generation)
+    entries = {**getattr(stored.topology, change.section), change.name: change.value}
+    entity = f"{change.section}/{change.name}"
+    sources = {key: place for key, place in stored.sources.items() if not f"{key}/".startswith(f"{entity}/")}
+    if change.value is None:
+        del entries[change.name]
+    else:
+        file = change.source.rpartition(":")[0]
+        sources[entity] = change.source
+        sources |= {f"{entity}/{number}": f"{file}:{line}" for number, line in enumerate(change.lines, 1)}
+    changed = stored.topology.model_copy(update={change.section: entries})
+    return client.plan(stored.model_copy(update={"topology": changed, "sources": sources}))

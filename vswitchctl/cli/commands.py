@@ -1,7 +1,8 @@
-"""Lazy loading of commands: each by its name, in the order of --help, and its file.
+"""The table of all commands, and their lazy loading.
 
-Typer reads the signature of each function that it makes a command of, which for all of them takes longer than
-most commands have to do. So only the typed one is loaded; all are for --help, and for an unknown name.
+Typer reads the signature of each function that it turns into a command. For all commands together, this takes
+longer than most commands run. Therefore only the typed command is loaded, except for the help and for an
+unknown name.
 """
 
 from __future__ import annotations
@@ -10,76 +11,125 @@ from importlib import import_module
 from typing import Any, Final
 
 import typer
-from typer.core import TyperGroup
 from typer.main import get_group
 
-FILES: Final = {
-    "run": "daemon",
-    "up": "daemon",
-    "restart": "daemon",
-    "down": "daemon",
-    "status": "status",
-    "init": "init",
-    "validate": "validate",
-    "plan": "plan",
-    "apply": "apply",
-    "confirm": "confirm",
-    "destroy": "apply",
-    "verify": "verify",
-    "show": "show",
-    "graph": "graph",
-    "history": "history",
-    "rollback": "history",
-    "flows": "flows",
-    "trace": "trace",
-    "acls": "acls",
-    "migrate": "migrate",
-    "evacuate": "migrate",
-    "migrations": "migrations",
-    "events": "events",
-    "ui": "ui",
-    "top": "top",
-    "convert": "convert",
-    "version": "info",
-    "schema": "info",
-    "macs": "macs",
-    "conns": "conns",
-    "meters": "meters",
-    "doctor": "doctor",
-    "completion": "completion",
-    "acl": "acl",
-    "group": "acl",
-    "node": "node",
-    "vm": "vm",
-    "import": "import_topology",
-    "token": "token",
-    "pki": "pki",
-    "db": "db",
-    "host": "host",
-    "lab": "lab",
+from vswitchctl.cli.parsing.classes import Command, Group, write_examples
+from vswitchctl.cli.parsing.guesses import translate
+
+SECTIONS: Final = {
+    "Everyday commands": {
+        "init": "init",
+        "plan": "plan",
+        "apply": "apply",
+        "status": "status",
+        "show": "show",
+        "trace": "trace",
+        "verify": "verify",
+        "destroy": "apply",
+    },
+    "Start and stop the daemon": {
+        "up": "daemon",
+        "down": "daemon",
+        "restart": "daemon",
+        "run": "daemon",
+    },
+    "Work with topology files": {
+        "validate": "validate",
+        "graph": "graph",
+        "convert": "convert",
+        "import": "import_topology",
+        "schema": "info",
+    },
+    "Change a running topology": {
+        "acl": "acl",
+        "group": "acl",
+        "node": "node",
+        "confirm": "confirm",
+        "history": "history",
+        "rollback": "history",
+    },
+    "Manage VMs": {
+        "vm": "vm",
+        "migrate": "migrate",
+        "evacuate": "migrate",
+        "migrations": "migrations",
+    },
+    "Observe and troubleshoot": {
+        "doctor": "doctor",
+        "ui": "ui",
+        "events": "events",
+        "top": "top",
+        "acls": "acls",
+        "conns": "conns",
+        "flows": "flows",
+        "macs": "macs",
+        "meters": "meters",
+    },
+    "Manage hosts and access": {
+        "host": "host",
+        "db": "db",
+        "pki": "pki",
+        "token": "token",
+    },
+    "Other commands": {
+        "lab": "lab",
+        "completion": "completion",
+        "version": "info",
+        "help": "help",
+    },
 }
+"""The sections of `--help`. Each has the names of its commands, and the files that define them."""
+
+FILES: Final = {name: file for section in SECTIONS.values() for name, file in section.items()}
 
 
-class Commands(TyperGroup):
+class Commands(Group):
     """The commands of `vswitchctl`."""
 
-    def list_commands(self, ctx: typer.Context) -> list[str]:  # type: ignore[override]
+    def list_commands(self, ctx: Any) -> list[str]:
         return list(FILES)
 
-    def get_command(self, ctx: typer.Context, cmd_name: str) -> Any:  # type: ignore[override]
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
             # For an unknown name, Typer suggests a similar one of all commands.
             for file in [FILES[cmd_name]] if cmd_name in FILES else dict.fromkeys(FILES.values()):
                 self.commands.update(commands_of(file))
         return self.commands.get(cmd_name)
 
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        # Shell completion reads incomplete command lines, and `acl show` must not become `show acls` there.
+        return super().resolve_command(ctx, args if ctx.resilient_parsing else translate(args, FILES))
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Write the commands first, because a new user needs them more than the global options."""
+        self.format_usage(ctx, formatter)
+        self.format_help_text(ctx, formatter)
+        for title, names in SECTIONS.items():
+            self.write_commands(ctx, formatter, title, names, width=max(map(len, FILES)))
+        records = [param.get_help_record(ctx) for param in self.get_params(ctx)]
+        with formatter.section("Options"):
+            formatter.write_dl([record for record in records if record is not None])
+        write_examples(ctx, formatter)
+
 
 def commands_of(file: str) -> dict[str, Any]:
-    """The commands of a file of this package, by name."""
-    app, module = typer.Typer(), import_module(f"vswitchctl.cli.{file}")
-    if hasattr(module, "register"):  # it has groups of commands
+    """Return the commands that a file of this package defines, by name and in the order of `--help`."""
+    app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
+    names = [name for name, its_file in FILES.items() if its_file == file]
+    if hasattr(module, "register"):  # The file has groups, or commands that are not named like functions.
         module.register(app)
     else:
-        for name in (name for name, its_file in FILES.items() if its_file == file):
+        for name in names:
             app.command()(getattr(module, name))
-    return dict(get_group(app).commands)
+    _use_shared_classes(app)
+    commands: dict[str, Any] = dict(get_group(app).commands)
+    return {name: commands[name] for name in names} | commands
+
+
+def _use_shared_classes(app: typer.Typer) -> None:
+    for command in app.registered_commands:
+        command.cls = Command
+    for group in app.registered_groups:
+        group.cls = Group
+        if group.typer_instance is not None:
+            _use_shared_classes(group.typer_instance)

@@ -37,7 +37,7 @@ class Shell(StrEnum):
 
 
 def completion(ctx: typer.Context, shell: Annotated[Shell, typer.Argument(help="For which shell.")]) -> None:
-    """Print a script that lets the shell complete commands, options and the names of what there is.
+    """Print the completion script for a shell. The script completes commands, options and names.
 
     In bash: source <(vswitchctl completion bash), in ~/.bashrc for always.
     """

@@ -47,7 +47,7 @@ def conns(
     yes: YesOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Show connections (conntrack entries) of interfaces with ACLs or behind NAT; --flush ends them."""
+    """List or delete tracked connections. Only interfaces with ACLs or behind NAT have them."""
     from vswitchctl.model.connection_views import ConnectionView, FlushView
 
     query = {

@@ -30,9 +30,7 @@ if TYPE_CHECKING:
 
 COLUMNS = ("MEMBER", "ID", "ROLE", "REACHABLE", "")
 
-group = typer.Typer(
-    help="The database of topologies: one host's file, or a cluster of several.", no_args_is_help=True
-)
+group = typer.Typer(help="Manage the intent database, its cluster and its backups.", no_args_is_help=True)
 
 AddressArgument = Annotated[
     str,
@@ -113,7 +111,7 @@ def leave(
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Take this host's member out of the cluster, once the others agree. The last becomes a file."""
+    """Remove this host from the cluster. The last member becomes a standalone database."""
     cluster = _cluster(ctx)
     if member is not None:
         cluster.remove(member)
@@ -174,7 +172,7 @@ def backup(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="Only root may read it.")],
     json: JsonOption = False,
 ) -> None:
-    """Copy all that is in the database into a file, without stopping anything."""
+    """Write a backup of the database to a file. Nothing is stopped."""
     if file.exists():
         raise UserError(f"{file} is there already", "choose another file")
     _upkeep(ctx).backup(file)
@@ -188,7 +186,7 @@ def restore(
     yes: YesOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Replace all that the database has by a backup. Every host is then made to match it."""
+    """Replace the contents of the database with a backup. All hosts then change to match it."""
     if not yes and not json:
         ask_yes_or_no(f"Replace every topology, token and history by those of {file}?", err=False, abort=True)
     kept = _upkeep(ctx).restore(file)
@@ -197,7 +195,7 @@ def restore(
 
 @group.command()
 def compact(ctx: typer.Context, json: JsonOption = False) -> None:
-    """Compact the database's file: old transactions go. ovsdb-server does so by itself, too."""
+    """Remove old transactions from the database file. ovsdb-server also does this automatically."""
     before, after = _upkeep(ctx).compact()
     _say(json, {"before": before, "after": after}, f"{before:,} bytes before, {after:,} now")
 

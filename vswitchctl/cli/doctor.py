@@ -25,7 +25,7 @@ def doctor(
     host: complete.HostOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Diagnose this host: switch, databases, permissions, kernel, MTUs, and foreign objects on our bridges.
+    """Check the hosts for configuration problems. This covers the switch, databases, kernel and MTUs.
 
     Works in part without the daemon. Exits with 1 where something is in error.
     """

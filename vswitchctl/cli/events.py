@@ -32,19 +32,21 @@ KIND_WIDTH = 20
 
 def events(
     ctx: typer.Context,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on as things happen.")] = False,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Wait for new events.")] = False,
     kind: Annotated[
         list[str] | None,
         typer.Option("--kind", metavar="KIND", help="'drift.found', or 'drift' for all of it; repeatable."),
     ] = None,
-    topology: Annotated[str | None, typer.Option("--topology", metavar="NAME", help="Of one alone.")] = None,
+    topology: Annotated[
+        str | None, typer.Option("--topology", metavar="NAME", help="Select one topology.")
+    ] = None,
     entity: Annotated[
         str | None, typer.Option("--entity", metavar="ENTITY", help="Of one alone: 'nodes/web1'.")
     ] = None,
     host: complete.HostOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show events: ports, links, drift and its healing, ACL logs, operations, domains, sessions, processes.
+    """List or follow events, such as a link that went down.
 
     With --follow --json, each event is a JSON document on a line of its own.
     """

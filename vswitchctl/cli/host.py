@@ -8,18 +8,15 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
+from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_json, print_text
 
-group = typer.Typer(help="One host of several; `show hosts` lists them.", no_args_is_help=True)
+group = typer.Typer(help="List the hosts, or forget a host that is gone.", no_args_is_help=True)
+add_list_command(group, "hosts", "the hosts")
 
 
 def register(app: typer.Typer) -> None:
     app.add_typer(group, name="host")
-
-
-@group.callback()
-def choose() -> None:
-    """Keeps `forget` a command of its own, though it is the only one."""
 
 
 @group.command()
@@ -28,7 +25,7 @@ def forget(
     name: Annotated[str, typer.Argument(metavar="NAME", help="A host that is gone for good.")],
     json: JsonOption = False,
 ) -> None:
-    """Forget a host that is gone: no other asks it or waits for it any more.
+    """Forget a host that is gone. The other hosts no longer contact it or wait for it.
 
     It must be in no topology, and its daemon must not answer. Should it come back, it is listed again.
     """

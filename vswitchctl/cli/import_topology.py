@@ -20,7 +20,7 @@ PlugOption = Annotated[
     bool, typer.Option("--plug", help="Of several hosts: with a bridge on each, and the NICs linked to it.")
 ]
 
-import_app = typer.Typer(help="Write a topology file of what runs now, or of a graph of another program.")
+import_app = typer.Typer(help="Create a topology file from libvirt or from a graph file.")
 
 
 def register(app: typer.Typer) -> None:

@@ -26,7 +26,7 @@ FaultName = Literal["link", "mgmt", "uplink", "host", "daemon", "ovs", "db", "li
 COLUMNS = ("LAB", "HOST", "PID", "DAEMON", "OVS", "DB", "LIBVIRT", "ADDRESS", "FAULTS")
 
 group = typer.Typer(
-    help="Every host of a topology file as a machine of its own, here: to try, to break, to rehearse.",
+    help="Emulate all hosts of a topology on this host, for tests.",
     no_args_is_help=True,
 )
 
@@ -50,7 +50,7 @@ def up(
     timeout: TimeoutOption = TIMEOUT,
     json: JsonOption = False,
 ) -> None:
-    """Start a machine for every host of the file, and apply the file to them.
+    """Start an emulated host for each host of the file, and apply the file.
 
     What runs already stays: after a crash in between, the same command goes on, and a host that the file has
     since then is added to the others.
@@ -105,7 +105,7 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
 
 @group.command()
 def down(lab: LabArgument, json: JsonOption = False) -> None:
-    """Switch everything off and remove it, whatever state it is in."""
+    """Stop and delete a lab, in whatever state it is."""
     _require_root()
     found = _find(lab)
     found.down()
@@ -121,14 +121,14 @@ def execute(
     host: HostArgument,
     command: Annotated[list[str], typer.Argument(metavar="COMMAND...", help="And its arguments.")],
 ) -> None:
-    """Run a command on a host, and exit as it does."""
+    """Run a command on a host of the lab, and exit with the command's exit code."""
     # Options may be ended by `--`, as for other programs' `exec`; Click takes it for the command.
     raise typer.Exit(_run(lab, host, command[1:] if command[0] == "--" else command, {}))
 
 
 @group.command()
 def shell(lab: LabArgument, host: HostArgument) -> None:
-    """A shell on a host."""
+    """Open a shell on a host of the lab."""
     prompt = {"PS1": rf"\u@{host}:\w\$ "}
     raise typer.Exit(_run(lab, host, ["bash", "--norc"], prompt))
 
@@ -148,12 +148,13 @@ def ui(lab: LabArgument, port: PortOption = 0) -> None:
     serve_lab_page(_find(lab), port)
 
 
+@group.command("list", help="List the labs and their hosts. This command is the same as `lab status`.")
 @group.command()
 def status(
     lab: Annotated[str | None, typer.Argument(metavar="[FILE|NAME]", help="All labs where absent.")] = None,
     json: JsonOption = False,
 ) -> None:
-    """Hosts, with the process ids of what runs on each, and the faults in force.
+    """List the hosts of a lab, with their process IDs and the injected faults.
 
     The ids are those of this machine. On the host itself, `lab exec NAME HOST pidof PROGRAM` has its own.
     """
@@ -212,7 +213,7 @@ def fail(
 
 @group.command()
 def heal(lab: LabArgument, json: JsonOption = False) -> None:
-    """Repair all faults: wires, machines, daemons. Each starts from what its disk holds."""
+    """Repair all injected faults. Stopped hosts and daemons start from their stored state."""
     _require_root()
     found = _find(lab)
     found.heal(_progress())

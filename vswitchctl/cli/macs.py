@@ -34,7 +34,7 @@ def macs(
     host: complete.HostOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the MAC table (FDB) of the switches: declared, learned, and refused by port security."""
+    """List the MAC table (FDB). It has declared and learned addresses, and those that were refused."""
     from vswitchctl.model.connection_views import MacView
 
     query = {

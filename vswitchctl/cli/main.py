@@ -26,10 +26,11 @@ _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
 app = typer.Typer(
     name="vswitchctl",
     cls=Commands,
-    help="Virtual networks declared as graphs: plan, apply, show and explain them.",
+    help="Manage the virtual networks of KVM hosts from a topology file.",
     no_args_is_help=False,
     add_completion=False,  # `vswitchctl completion` handles colons in names
     pretty_exceptions_enable=False,
+    rich_markup_mode=None,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 
@@ -52,7 +53,7 @@ def options(
             "--url",
             envvar="VSWITCHCTL_URL",
             metavar="https://HOST:PORT",
-            help="A daemon on another machine. --socket goes before it.",
+            help="The address of a daemon on another host. --socket overrides this option.",
         ),
     ] = None,
     token_file: Annotated[
@@ -62,7 +63,7 @@ def options(
             envvar="VSWITCHCTL_TOKEN_FILE",
             metavar="FILE",
             readable=False,
-            help="The token for --url.",
+            help="The file that contains the token for --url.",
         ),
     ] = None,
     ca_file: Annotated[
@@ -72,7 +73,7 @@ def options(
             envvar="VSWITCHCTL_CA_FILE",
             metavar="FILE",
             readable=False,
-            help="The authority that --url is known by, where this machine does not know it anyway.",
+            help="CA certificate that verifies --url. Default: the system's CA certificates.",
         ),
     ] = None,
     version: Annotated[bool, typer.Option("--version", help="Print the version.")] = False,

@@ -33,7 +33,7 @@ def meters(
     host: complete.HostOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show meters (rate limits): packets that came to each, and that it dropped; or QoS queues of ports."""
+    """List the rate limits (meters) or QoS queues with their counters."""
     from vswitchctl.model.connection_views import MeterView, QueueView
 
     with context.client(ctx) as client:

@@ -67,7 +67,7 @@ def migrate(
     leave: Leave = None,
     json: JsonOption = False,
 ) -> None:
-    """Migrate a virtual machine live to another host, with its ACLs, limits and connections.
+    """Migrate a running VM to another host. Its ACLs, rate limits and connections move with it.
 
     One that does not run is migrated cold: it is defined there, and undefined here. Where it would be without
     its TPM's state, its disks or the like, it is refused, unless --leave names them. Ctrl-C aborts: it stays.
@@ -115,7 +115,7 @@ def evacuate(
     leave: Leave = None,
     json: JsonOption = False,
 ) -> None:
-    """Migrate all virtual machines of a host to others. Ctrl-C aborts: those not migrated yet stay.
+    """Migrate all VMs of a host to other hosts. After Ctrl-C, the remaining VMs stay on the host.
 
     The host's own daemon does it: call it there, or by --url. One that does not run and would be without its
     TPM's state, its disks or the like stays, unless --leave names them. Exits with 1 where one could not go.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
@@ -11,11 +11,13 @@ from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.later import import_when_used
+from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
 from vswitchctl.cli.plan import CHANGES, VerboseOption, show_plan
 
 if TYPE_CHECKING:
     from vswitchctl.model.node_change import NodeDocument
+    from vswitchctl.model.views import PlanView
 
 TopologyArgument = Annotated[
     str,
@@ -29,7 +31,7 @@ FileArgument = Annotated[
     typer.Argument(
         metavar="FILE",
         readable=False,
-        help="It alone as a topology file has it, with its links; or the topology file: YAML or JSON.",
+        help="A YAML or JSON file that contains only this node and its links, or the whole topology.",
     ),
 ]
 DryRunOption = Annotated[
@@ -38,8 +40,9 @@ DryRunOption = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    text = "One namespace or virtual machine of a topology, without the rest."
+    text = "List, show, set or remove the nodes of a topology."
     commands = typer.Typer(name="node", help=text, no_args_is_help=True)
+    add_list_command(commands, "nodes", "the nodes")
     commands.command("show")(show)
     commands.command("set")(put)
     commands.command("remove")(remove)
@@ -49,7 +52,7 @@ def register(app: typer.Typer) -> None:
 def show(
     ctx: typer.Context, topology: TopologyArgument, name: NameArgument, json: JsonOption = False
 ) -> None:
-    """Print it with its links, as a topology file has them, and the addresses that were chosen for it."""
+    """Print one node with its links and its automatic addresses, in the form of a topology file."""
     import yaml
 
     with context.client(ctx) as client:
@@ -74,9 +77,9 @@ def put(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Add it, or put it in place of the present one. Nothing else of the topology is touched.
+    """Add or replace one namespace or VM. The rest of the topology is not changed.
 
-    An apply of a topology file without it leaves it in place, and says so.
+    If you later apply a topology file that does not have the node, the node remains, and the plan says so.
     """
     import_when_used("networkx")
     from vswitchctl.topology.node_file import load_node
@@ -95,7 +98,7 @@ def remove(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Remove it with its links, where nothing refers to it."""
+    """Remove one namespace or VM with its links, if nothing refers to it."""
     _change(ctx, topology, name, None, "", dry_run, timeout if wait else None, json, verbose)
 
 
@@ -115,5 +118,10 @@ def _change(
             finish(client, client.change_node(topology, name, document, source=source), timeout, json)
             return
         plan = client.plan_node(topology, name, document)
+    exit_with_plan(plan, json, verbose)
+
+
+def exit_with_plan(plan: PlanView, json: bool, verbose: bool) -> NoReturn:
+    """Print the plan of a dry run, and exit with the exit code of `vswitchctl plan`."""
     print_json(plan) if json else show_plan(plan, verbose=verbose)
     raise typer.Exit(0 if plan.empty else CHANGES)

@@ -29,9 +29,7 @@ STDOUT = Path("-")
 
 COLUMNS = ("FILE", "SUBJECT", "VALID UNTIL", "DAYS LEFT", "NAMES")
 
-group = typer.Typer(
-    help="Certificates, by which hosts know each other and clients know a daemon.", no_args_is_help=True
-)
+group = typer.Typer(help="Manage the certificates of the hosts.", no_args_is_help=True)
 
 DaysOption = Annotated[int, typer.Option("--days", min=1, max=3650, help="How long it is valid.")]
 
@@ -42,7 +40,7 @@ def register(app: typer.Typer) -> None:
 
 @group.command()
 def init(ctx: typer.Context, days: DaysOption = 3650, json: JsonOption = False) -> None:
-    """Make a certificate authority on this host. Its key, ca.key, never leaves it; keep a copy in a safe."""
+    """Create a certificate authority (CA) on this host. Keep a safe copy of its key, ca.key."""
     from vswitchctl.pki.authority import init
     from vswitchctl.pki.directory import Directory
 
@@ -76,7 +74,7 @@ def issue(
     days: DaysOption = 397,
     json: JsonOption = False,
 ) -> None:
-    """Make a host's key and certificate, to be unpacked in its pki_dir: tar -x -C /var/lib/vswitchctl/pki."""
+    """Create a host's key and certificate. Unpack them on that host: tar -x -C /var/lib/vswitchctl/pki."""
     from vswitchctl.pki.authority import issue, place
     from vswitchctl.pki.directory import Directory
 

@@ -22,7 +22,7 @@ UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
 
 RoleName = Literal["viewer", "operator", "admin"]
 
-group = typer.Typer(help="Tokens for the daemon's TCP port.", no_args_is_help=True)
+group = typer.Typer(help="Manage the tokens for remote access to the API.", no_args_is_help=True)
 
 
 def register(app: typer.Typer) -> None:
@@ -48,7 +48,7 @@ def create(
     output: OutOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make a token and print it. It is shown this once, and kept nowhere.
+    """Create a token and print it. The token is not stored, so it is shown only once.
 
     With --output it goes into a file that only you may read, and --token-file takes that.
     """
@@ -96,7 +96,7 @@ def revoke(
     token: Annotated[str, typer.Argument(metavar="TOKEN", help="Its name or id.")],
     json: JsonOption = False,
 ) -> None:
-    """Revoke a token: its next call is refused, and what it has open ends."""
+    """Revoke a token. The daemon refuses its next request and closes its open streams."""
     with context.client(ctx) as client:
         client.send("DELETE", f"/tokens/{context.part(token)}")
     if json:

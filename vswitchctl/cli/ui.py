@@ -38,7 +38,7 @@ def ui(
         bool, typer.Option("--browser/--no-browser", help="Open the page where there is a desktop.")
     ] = True,
 ) -> None:
-    """Show the network live in a browser: hosts, VMs, paths, drops, changes.
+    """Open the web UI. It shows the hosts, VMs, paths, dropped packets and changes as they happen.
 
     It is served on loopback until Ctrl-C. The link that is printed is its key: keep it to yourself.
     """

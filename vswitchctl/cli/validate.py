@@ -23,7 +23,7 @@ def validate(
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Check a topology file, without the daemon. Exit code 1 where it has errors."""
+    """Check a topology file. The command needs no daemon, and exits with 1 if the file has errors."""
     from vswitchctl.topology.notes import policy_notes
 
     document = load_file(file)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 VM_COLUMNS = ("DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "HEALTH", "ADDRESSES", "ENTITY")
 NETWORK_COLUMNS = ("NAME", "ACTIVE", "FORWARD", "BRIDGE", "KIND", "PORT GROUPS", "TOPOLOGY")
 
-vm_app = typer.Typer(help="Virtual machines of libvirt's: list them, attach and detach NICs.")
+vm_app = typer.Typer(help="List the VMs, and attach or detach their NICs.")
 
 DomainArgument = Annotated[str, typer.Argument(metavar="DOMAIN", help="A domain's name or UUID.")]
 MacArgument = Annotated[str, typer.Argument(metavar="MAC", help="The NIC's MAC address.")]
@@ -53,7 +53,7 @@ def choose(ctx: typer.Context) -> None:
 
 @vm_app.command("list")
 def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOption = False) -> None:
-    """List domains and their NICs: TAP, bridge, network, status, health, addresses."""
+    """List the VMs and their NICs, with network, status, health and addresses."""
     from vswitchctl.model.vm_views import VmView
 
     with context.client(ctx) as client:
@@ -141,7 +141,7 @@ def attach(
     config: ConfigOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Attach a NIC to a running domain; it is plugged where a topology declares it."""
+    """Attach a NIC to a running VM. The NIC is connected to the bridge that its topology declares."""
     from pydantic import ValidationError
 
     from vswitchctl.errors import UserError
@@ -168,7 +168,7 @@ def detach(
     config: ConfigOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Detach a NIC from a running domain; it is gone once the guest lets go of it."""
+    """Detach a NIC from a running VM. The NIC disappears when the VM's operating system releases it."""
     with context.client(ctx) as client:
         path = f"/vms/{context.part(domain)}/nics/{context.part(mac)}"
         client.send("DELETE", path, None, {"config": config})

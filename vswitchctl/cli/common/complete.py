@@ -122,11 +122,13 @@ def tables(incomplete: str) -> list[str]:
     return [f"{before}{comma}{table.name}" for table in TABLES if table.name.startswith(last)]
 
 
-TopologyOption = Annotated[str | None, typer.Option(help="Of this topology.", autocompletion=topologies)]
+TopologyOption = Annotated[str | None, typer.Option(help="Select one topology.", autocompletion=topologies)]
 TenantOption = Annotated[
-    str | None, typer.Option(help="Of a tenant: NAME or TOPOLOGY/NAME.", autocompletion=tenants)
+    str | None, typer.Option(help="Select one tenant: NAME or TOPOLOGY/NAME.", autocompletion=tenants)
 ]
-NetworkOption = Annotated[str | None, typer.Option(help="Of a network, likewise.", autocompletion=networks)]
+NetworkOption = Annotated[
+    str | None, typer.Option(help="Select one network: NAME or TOPOLOGY/NAME.", autocompletion=networks)
+]
 
 
 def _remember_host(ctx: typer.Context, value: str | None) -> str | None:
@@ -140,12 +142,12 @@ def _remember_host(ctx: typer.Context, value: str | None) -> str | None:
 HostOption = Annotated[
     str | None,
     typer.Option(
-        "--host", metavar="HOST", help="Of this host alone; of all without.", callback=_remember_host,
+        "--host", metavar="HOST", help="Select one host. Default: all hosts.", callback=_remember_host,
         autocompletion=hosts,
     ),
 ]  # fmt: skip
 BridgeArgument = Annotated[
     str | None,
-    typer.Argument(metavar="[BRIDGE]", help="A bridge of ours; all without.", autocompletion=bridges),
+    typer.Argument(metavar="[BRIDGE]", help="A managed bridge. Default: all.", autocompletion=bridges),
 ]
 """Options and arguments of several commands, with completion."""

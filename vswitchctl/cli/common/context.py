@@ -54,12 +54,12 @@ def _remember_json(ctx: typer.Context, value: bool) -> bool:
 
 
 JsonOption = Annotated[
-    bool, typer.Option("--json", help="Print one JSON document.", callback=_remember_json, is_eager=True)
+    bool, typer.Option("--json", help="Print the result as JSON.", callback=_remember_json, is_eager=True)
 ]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the host matches.")]
 TimeoutOption = Annotated[
-    float, typer.Option("--timeout", min=0, metavar="SECONDS", help="How long to wait at most.")
+    float, typer.Option("--timeout", min=0, metavar="SECONDS", help="The maximum time to wait.")
 ]
 FileArgument = Annotated[
     Path,
@@ -70,7 +70,7 @@ FileArgument = Annotated[
 
 OutOption = Annotated[
     Path | None,
-    typer.Option("--output", "-o", metavar="FILE", help="Write there instead of standard output."),
+    typer.Option("--output", "-o", metavar="FILE", help="Write to this file instead of standard output."),
 ]
 
 

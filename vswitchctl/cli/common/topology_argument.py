@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from vswitchctl.errors import InvalidTopology, NotFound, UserError
+from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -88,13 +88,14 @@ def name_in_file(file: Path) -> str:
     name = None if file_format == "graphml" else _declared_name(text, file_format == "json")
     if name is not None:
         return name
-    try:
-        return load_text(text, file_format, source.place.file).require().name
-    except InvalidTopology as error:
+    document = load_text(text, file_format, source.place.file)
+    if document.topology is None:
+        first_error = document.errors[0]
         raise UserError(
-            f"cannot read the name of a topology from {error.findings[0].place}: {error.findings[0].message}",
+            f"cannot read the name of a topology from {first_error.place}: {first_error.message}",
             "correct the file, or give the topology's name instead",
-        ) from error
+        )
+    return document.topology.name
 
 
 def _declared_name(text: str, is_json: bool) -> str | None:

@@ -1,0 +1,170 @@
+"""The spellings that users know from other tools, files in place of names, and the help."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from typing import Any
+
+import pytest
+import typer.main
+import yaml
+
+from tests.support.api.command_line import CommandLine
+from tests.support.api.served_api import Served, topology
+from vswitchctl.cli.commands import FILES, SECTIONS
+from vswitchctl.cli.common.context import Invocation
+from vswitchctl.cli.main import app
+from vswitchctl.cli.parsing.examples import EXAMPLES
+from vswitchctl.cli.parsing.guesses import GROUPS, LISTING_COMMANDS, translate
+from vswitchctl.errors import UserError
+from vswitchctl.topology.nearest import one_of
+
+ROOT: Any = typer.main.get_command(app)
+
+
+def parse(line: str) -> Any:
+    """Return the context of the command that the line would run. Nothing is run."""
+    context = ROOT.make_context("vswitchctl", shlex.split(line), obj=Invocation())
+    while hasattr(context.command, "resolve_command"):
+        arguments = [*context._protected_args, *context.args]
+        name, command, rest = context.command.resolve_command(context, arguments)
+        context = command.make_context(name, rest, parent=context)
+    return context
+
+
+@pytest.mark.parametrize("line", sorted({line for lines in EXAMPLES.values() for line in lines}))
+def test_each_example_parses(line: str) -> None:
+    assert parse(line).command_path.split()[1] == line.split(maxsplit=1)[0]
+
+
+def test_the_tables_match_the_commands() -> None:
+    commands = {name: ROOT.get_command(None, name) for name in FILES}
+    assert {name for name, command in commands.items() if hasattr(command, "commands")} == set(GROUPS)
+    assert set(SECTIONS["Everyday commands"]) <= set(EXAMPLES) <= {"", *FILES}
+    for name, argument in LISTING_COMMANDS.items():
+        arguments = [param.name for param in commands[name].params if param.param_type_name == "argument"]
+        assert arguments == ([argument] if argument else [])
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("list networks", "show networks"),
+        ("get vms -o json", "show vms -o json"),
+        ("describe network web", "show network web"),
+        ("network ls", "show networks"),
+        ("topology show site", "show topologies site"),
+        ("hosts", "show hosts"),
+        ("acl ls", "acl list"),
+        ("acl show web -o json", "show acls web -o json"),
+        ("acl show site web", "acl show site web"),
+        ("vm show web1", "show vms web1"),
+        ("lab show site", "lab list site"),
+        ("db list", "db status"),
+        ("flows show br-a", "flows br-a"),
+        ("events list", "events"),
+        ("conns show web1 --flush", "conns show web1 --flush"),
+        ("lab help exec", "help lab exec"),
+        ("diff site.yaml", "plan site.yaml"),
+    ],
+)
+def test_a_guess_that_reads_is_translated(typed: str, meant: str) -> None:
+    assert translate(typed.split(), FILES) == meant.split()
+
+
+@pytest.mark.parametrize(
+    ("typed", "named"),
+    [
+        ("delete site --yes", "vswitchctl destroy NAME"),
+        ("topology destroy site", "vswitchctl destroy site"),
+        ("network delete web", "vswitchctl apply FILE"),
+        ("acl delete site web", "vswitchctl acl remove"),
+        ("lab destroy site", "vswitchctl lab down"),
+        ("start", "vswitchctl up"),
+        ("stop", "vswitchctl down"),
+        ("logs", "vswitchctl events"),
+        ("ping a b", "vswitchctl trace"),
+        ("apply site.yaml --dry-run", "vswitchctl plan"),
+        ("destroy site -auto-approve", "--yes"),
+        ("destroy -f site.yaml", "vswitchctl destroy FILE"),
+        ("status -o yaml", "use -o json"),
+        ("status --format", "use --format json"),
+    ],
+)
+def test_any_other_guess_names_the_right_command(typed: str, named: str) -> None:
+    with pytest.raises(UserError, match=named):
+        parse(typed)
+
+
+@pytest.mark.parametrize(
+    "option", ["-o json", "-ojson", "-o=json", "--output json", "--output=json", "--format json", "-json"]
+)
+def test_each_spelling_of_json(option: str) -> None:
+    for line in (f"status {option}", f"{option} status", f"flows {option} br-a", f"vm {option} list"):
+        assert parse(line).params["json"] is True, line
+
+
+def test_released_options_and_passed_arguments_keep_their_meaning() -> None:
+    graph = parse("graph site -o json").params
+    assert (str(graph["output"]), graph["json"]) == ("json", False)
+    assert parse("flows --format ofctl").params["json"] is False
+    assert parse("events -f").params["follow"] is True
+    assert parse("events --entity -ojson").params["entity"] == "-ojson"
+    assert parse("history -- -ojson").params["name"] == "-ojson"
+    assert list(parse("lab exec site hv1 ps -o yaml -f x").params["command"]) == [
+        "ps",
+        "-o",
+        "yaml",
+        "-f",
+        "x",
+    ]
+    assert str(parse("apply -f site.yaml").params["file"]) == "site.yaml"
+
+
+def test_help_is_a_command(cli: CommandLine) -> None:
+    text = cli.run("help").out
+    assert text == cli.run("--help").out
+    assert text.index("Everyday commands:") < text.index("  init ") < text.index("  run ")
+    assert "vswitchctl apply site.yaml" in text.partition("Examples:")[2]
+    assert cli.run("help", "acl", "set").out == cli.run("acl", "set", "--help").out
+    assert cli.run("lab", "help").out == cli.run("lab", "--help").out
+    assert "No such command 'xyzzy'" in cli.run("help", "xyzzy").err
+
+
+def test_a_file_stands_for_its_topology(cli: CommandLine, api: Served) -> None:
+    file = cli.write_topology()
+    assert "pair.yaml describes the topology 'pair', which is not applied" in cli.run("verify", file).err
+    assert "there is no file 'gone.yaml'" in cli.run("destroy", "gone.yaml").err
+    cli.run("apply", "--yes", file)
+    program = "from vswitchctl.topology import TopologyBuilder\ntopology = TopologyBuilder('pair')\n"
+    for path in (file, f"./{file}", cli.write("pair.py", program)):
+        assert json.loads(cli.run("history", path, "--json").out)[0]["topology"] == "pair"
+    assert "cannot read the name" in cli.run("destroy", "--yes", cli.write("bad.yaml", "nodes: {}\n")).err
+    assert cli.run("destroy", "--yes", cli.write("bad.yaml", "name: pair\nnodes: [\n")).code == 0
+    assert not api.service.topologies()
+    assert "destroy" in cli.run("history", file).out
+
+
+def test_a_name_overrides_a_file_and_the_word_list(cli: CommandLine, api: Served) -> None:
+    cli.run("apply", "--yes", cli.write_topology())
+    assert cli.run("history", "list").out.startswith("TOPOLOGY")
+    for name in ("pair.yaml", "list"):
+        assert cli.run("apply", "--yes", cli.write("other.yaml", f"name: {name}\n")).code == 0
+        assert {one["topology"] for one in json.loads(cli.run("history", name, "--json").out)} == {name}
+    assert cli.run("graph", "pair.yaml").out.startswith("pair.yaml")
+    assert cli.run("destroy", "--yes", "pair.yaml").code == 0
+    assert {view.name for view in api.service.topologies()} == {"pair", "list"}
+
+
+def test_a_dry_run_of_an_acl_changes_nothing(cli: CommandLine, api: Served) -> None:
+    cli.run("apply", "--yes", cli.write("pair.yaml", yaml.safe_dump(topology())))
+    file = cli.write("web.yaml", "- {direction: in, action: allow, protocol: tcp, ports: [80]}\n")
+    result = cli.run("acl", "set", "pair", "web", file, "--dry-run")
+    assert "+ ACL web" in result.out and "web.yaml:1" in result.out
+    assert not api.service.topology("pair").document.acls
+
+
+def test_a_list_of_names_that_is_cut_off_says_so() -> None:
+    names = [f"web{number}:eth0" for number in range(12)]
+    assert one_of("zzz", names, "the endpoints are").endswith("web7:eth0 and 4 more")

@@ -1,0 +1,38 @@
+"""The subcommand `list` of the groups `acl`, `group`, `node` and `host`, which runs `show`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+
+from vswitchctl.cli.common import complete
+from vswitchctl.cli.common.context import JsonOption
+from vswitchctl.errors import UserError
+
+
+def add_list_command(group: typer.Typer, noun: str, description: str) -> None:
+    """Add a subcommand `list` to the group. The subcommand runs `vswitchctl show NOUN`."""
+
+    @group.command("list", help=f"List {description}. This command is the same as `vswitchctl show {noun}`.")
+    def list_objects(
+        ctx: typer.Context,
+        topology_argument: Annotated[
+            str | None,
+            typer.Argument(
+                metavar="[TOPOLOGY]", help="The same as --topology.", autocompletion=complete.topologies
+            ),
+        ] = None,
+        topology: complete.TopologyOption = None,
+        host: complete.HostOption = None,
+        json: JsonOption = False,
+    ) -> None:
+        if topology_argument is not None and topology is not None:
+            raise UserError("the topology is given twice", "omit --topology")
+        selected = topology if topology_argument is None else topology_argument
+        arguments = [noun, *(["--json"] if json else [])]
+        arguments += [] if selected is None else [f"--topology={selected}"]
+        root: Any = ctx.find_root()
+        show = root.command.get_command(root, "show")
+        with show.make_context("show", arguments, parent=root) as show_context:
+            show.invoke(show_context)

@@ -1,0 +1,29 @@
+"""help: print the help of the program, of a command or of a subcommand."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+
+from vswitchctl.cli.common.output import print_document
+
+
+def register(app: typer.Typer) -> None:
+    app.command("help")(print_help)
+
+
+def print_help(
+    ctx: typer.Context,
+    words: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[COMMAND [SUBCOMMAND]]", help="The command to explain.", show_default=False),
+    ] = None,
+) -> None:
+    """Show the help of a command."""
+    current: Any = ctx.find_root()
+    remaining = words or []
+    while remaining and hasattr(current.command, "resolve_command"):
+        name, command, remaining = current.command.resolve_command(current, remaining)
+        current = typer.Context(command, info_name=name, parent=current)
+    print_document(current.get_help())

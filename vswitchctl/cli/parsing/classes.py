@@ -1,0 +1,131 @@
+"""The classes of all commands and groups of commands. They add the behaviour that every command shares."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Any, Final
+
+from typer.core import TyperCommand, TyperGroup
+
+from vswitchctl.cli.common import context
+from vswitchctl.cli.parsing.examples import EXAMPLES
+from vswitchctl.cli.parsing.guesses import LISTING_COMMANDS, READ_VERBS
+from vswitchctl.cli.parsing.options import command_arguments, take_leading_json
+from vswitchctl.errors import NotFound, UserError
+
+LEADING_JSON: Final = "vswitchctl.leading_json"
+"""The key in the context's `meta` that is set if `--json` was typed before the name of the command."""
+
+NAME_IS_TOPOLOGY: Final = ("destroy", "verify", "confirm", "history", "rollback")
+"""The commands whose parameter `name` is a topology. A parameter called `topology` always is one."""
+
+ACCEPT_DESTROYED: Final = ("history", "rollback", "events", "migrations")
+
+
+def command_words(ctx: Any) -> str:
+    """Return the name of the command without the name of the program, such as "acl set"."""
+    return "" if ctx.parent is None else f"{command_words(ctx.parent)} {ctx.info_name}".strip()
+
+
+def write_examples(ctx: Any, formatter: Any) -> None:
+    examples = EXAMPLES.get(command_words(ctx), {})
+    if examples:
+        rows = [(f"vswitchctl {line}", text) for line, text in examples.items()]
+        with formatter.section("Examples"):
+            formatter.write_dl(rows, col_max=max(len(line) for line, _ in rows))
+
+
+class Command(TyperCommand):
+    """A command that accepts `-o json`, a file for a topology's name, and `list` for "all objects"."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        for param in self._topology_parameters():
+            param.help = f"{param.help or ''} You can also give the topology's file.".strip()
+
+    def _topology_parameters(self) -> list[Any]:
+        names = ("topology", "name") if self.name in NAME_IS_TOPOLOGY else ("topology",)
+        return [param for param in self.params if param.name in names]
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if ctx.meta.pop(LEADING_JSON, False):
+            args = ["--json", *args]
+        try:
+            args = command_arguments(self, args)
+        except UserError:
+            if not ctx.resilient_parsing:  # Shell completion reads incomplete command lines.
+                raise
+        return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: Any) -> Any:
+        selector = LISTING_COMMANDS.get(command_words(ctx))
+        word = ctx.params.get(selector) if selector else None
+        may_mean_all = word in READ_VERBS and not ctx.params.get("flush") and not ctx.params.get("show")
+        self._resolve_topologies(ctx, skip=selector if may_mean_all else None)
+        if str(ctx.params.get("output")) == "json" and "json" in ctx.params:
+            from vswitchctl.cli.common.output import note_line
+
+            note_line(
+                "-o names a file in this command, so 'json' is a file name. For JSON output, use --json"
+            )
+        try:
+            return super().invoke(ctx)
+        except NotFound:
+            if not may_mean_all:
+                raise
+        ctx.params[selector] = None  # No object has the name `list`, so the word is the verb.
+        return super().invoke(ctx)
+
+    def _resolve_topologies(self, ctx: Any, skip: str | None) -> None:
+        """Replace the file of a topology by the topology's name in the command's parameters."""
+        for param in self._topology_parameters():
+            text = ctx.params.get(param.name)
+            if not isinstance(text, str) or param.name == skip:
+                continue
+            from vswitchctl.cli.common.topology_argument import may_be_file, topology_name
+
+            if may_be_file(text):
+                with context.client(ctx) as client:
+                    name = topology_name(client, text, destroyed=self.name in ACCEPT_DESTROYED)
+                ctx.params[param.name] = name
+
+    def format_epilog(self, ctx: Any, formatter: Any) -> None:
+        write_examples(ctx, formatter)
+        super().format_epilog(ctx, formatter)
+
+
+class Group(TyperGroup):
+    """A group of commands that accepts `--json` before its subcommand."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if not ctx.resilient_parsing:
+            args, wants_json = take_leading_json(self, args)
+            if wants_json:
+                ctx.meta[LEADING_JSON] = True
+            if not args and self.no_args_is_help:
+                from vswitchctl.cli.common.output import print_document
+
+                print_document(ctx.get_help())
+                choices = ", ".join(self.list_commands(ctx))
+                raise UserError(f"{ctx.command_path} needs a subcommand", f"add one of these: {choices}")
+        return super().parse_args(ctx, args)
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        self.write_commands(ctx, formatter, "Commands", self.list_commands(ctx))
+
+    def write_commands(
+        self, ctx: Any, formatter: Any, title: str, names: Iterable[str], width: int = 0
+    ) -> None:
+        """Write a section that lists the commands, each with the first sentence of its help text."""
+        rows = [(name.ljust(width), _first_sentence(self.get_command(ctx, name))) for name in names]
+        with formatter.section(title):
+            formatter.write_dl(rows)
+
+    def format_epilog(self, ctx: Any, formatter: Any) -> None:
+        write_examples(ctx, formatter)
+        super().format_epilog(ctx, formatter)
+
+
+def _first_sentence(command: Any) -> str:
+    return re.split(r"(?<=\.)\s", " ".join((command.help or "").split()), maxsplit=1)[0]

@@ -1,0 +1,68 @@
+"""The examples in the help texts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+EXAMPLES: Final[dict[str, dict[str, str]]] = {
+    "": {
+        "up": "Start the daemon.",
+        "init site.yaml": "Write a topology file to start from.",
+        "plan site.yaml": "Show what the file would change.",
+        "apply site.yaml": "Create the networks.",
+        "status": "Check that everything works.",
+        "show vms": "List the VMs and their addresses.",
+        "trace web1 db1 --tcp 5432": "Explain why a packet arrives or not.",
+        "help apply": "Show the help of a command.",
+    },
+    "init": {"init site.yaml": "Write a topology file to start from."},
+    "validate": {
+        "validate site.yaml": "List the errors and warnings.",
+        "validate site.yaml --strict": "Fail on warnings too.",
+    },
+    "plan": {
+        "plan site.yaml": "Show what the file would change.",
+        "plan site.yaml --verbose": "Also list the devices and ports.",
+    },
+    "apply": {
+        "apply site.yaml": "Show the plan, ask, and apply it.",
+        "apply site.yaml --yes": "Apply without a question.",
+        "apply site.yaml --confirm 60": "Roll back unless confirmed in 60 s.",
+    },
+    "status": {"status": "Check all hosts.", "status -o json": "Print the result as JSON."},
+    "show": {
+        "show networks": "List all networks.",
+        "show network web": "Show one network.",
+        "show addresses": "List the used and free addresses.",
+        "show vms -o json": "List the VMs as JSON.",
+    },
+    "trace": {
+        "trace web1 db1": "Trace a ping and its reply.",
+        "trace web1 db1 --tcp 5432": "Trace a TCP connection.",
+        "trace web1 --live": "Show the packets that are dropped.",
+    },
+    "verify": {
+        "verify site": "Check the flows of a topology.",
+        "verify site.yaml --probe": "Also send real packets.",
+    },
+    "destroy": {
+        "destroy site": "Show the plan, ask, and delete.",
+        "destroy site.yaml --yes": "Delete the file's topology at once.",
+    },
+    "up": {"up": "Start everything that is not running."},
+    "down": {"down": "Stop, and keep the topologies.", "down --purge": "Delete all topologies, and stop."},
+    "history": {"history site": "List the generations.", "history site --show 3": "Print generation 3."},
+    "rollback": {"rollback site": "Undo the last change.", "rollback site --to 3": "Return to generation 3."},
+    "graph": {"graph site": "Draw on the terminal.", "graph site.yaml -o site.svg": "Write an SVG file."},
+    "acl": {
+        "acl list": "List the rules of all ACLs.",
+        "acl set site web web.yaml": "Replace the ACL web.",
+    },
+    "migrate": {"migrate web1 --to hv2": "Migrate the VM web1 to the host hv2."},
+    "lab": {
+        "lab up site.yaml": "Start a lab.",
+        "lab exec site hv1 ip link": "Run a command on the host hv1.",
+        "lab down site": "Delete the lab.",
+    },
+}
+"""For each command, the arguments of its examples and what they do. The key "" is the program itself."""

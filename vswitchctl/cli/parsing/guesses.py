@@ -1,0 +1,178 @@
+"""Translate the commands that users know from kubectl, Incus and Terraform.
+
+A guess that only reads is rewritten to the right command. A guess that would change something never runs:
+it is refused with the name of the right command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from vswitchctl.errors import UserError
+
+LIST_VERBS: Final = ("list", "ls")
+SHOW_VERBS: Final = ("show", "get", "describe", "inspect", "info")
+READ_VERBS: Final = (*LIST_VERBS, *SHOW_VERBS)
+CREATE_VERBS: Final = ("create", "add", "new", "edit", "set", "update", "patch", "replace", "apply")
+DELETE_VERBS: Final = ("delete", "del", "remove", "rm", "destroy")
+
+SYNONYMS: Final = {"diff": "plan", "check": "validate", "lint": "validate"}
+
+LISTING_COMMANDS: Final = {
+    "acls": "name",
+    "conns": "interface",
+    "events": None,
+    "flows": "bridge",
+    "history": "name",
+    "macs": "mac",
+    "meters": "bridge",
+    "migrations": "migration",
+}
+"""The commands that print a list, each with its argument that selects one object."""
+
+GROUPS: Final = {
+    "acl": ("acl", "list"),
+    "group": ("group", "list"),
+    "node": ("node", "list"),
+    "host": ("host", "list"),
+    "vm": ("vm", "list"),
+    "token": ("token", "list"),
+    "lab": ("lab", "list"),
+    "db": ("db", "status"),
+    "pki": ("pki", "show"),
+    "import": None,
+}
+"""The commands that have subcommands, each with the command that lists its objects."""
+
+_EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
+_DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
+_VIRSH: Final = "libvirt manages the VMs themselves: use virsh or virt-install"
+_LOGS: Final = (
+    "use vswitchctl events --follow for events, or vswitchctl acls --log for logged packets; "
+    "the log of the service is in journalctl -u vswitchctl"
+)
+_TRACE: Final = (
+    "use vswitchctl trace SOURCE DESTINATION, or send real packets: vswitchctl verify NAME --probe"
+)
+
+ADVICE: Final = {
+    **dict.fromkeys(CREATE_VERBS, f"write a topology file with vswitchctl init, or {_EDIT_FILE}"),
+    **dict.fromkeys(DELETE_VERBS, f"{_DESTROY}; to delete a part of it, {_EDIT_FILE}"),
+    "start": "to start the daemon, use: vswitchctl up; to start a VM, use: virsh start",
+    "stop": "to stop the daemon, use: vswitchctl down; to stop a VM, use: virsh shutdown",
+    "launch": f"{_VIRSH}; to create networks, use: vswitchctl apply FILE",
+    "deploy": "use: vswitchctl apply FILE",
+    "reload": "to apply a changed file, use: vswitchctl apply FILE; to read new settings: vswitchctl restart",
+    **dict.fromkeys(("logs", "log", "monitor", "watch"), _LOGS),
+    **dict.fromkeys(("ping", "traceroute", "test"), _TRACE),
+    **dict.fromkeys(
+        ("undo", "revert", "rollout"), "use vswitchctl history NAME and vswitchctl rollback NAME"
+    ),
+    **dict.fromkeys(("exec", "shell"), "use ip netns exec for a namespace, or vswitchctl lab exec for a lab"),
+    **dict.fromkeys(("state", "output"), "use: vswitchctl show NOUN [NAME]"),
+    "move": "to migrate a VM, use: vswitchctl migrate VM --to HOST",
+    "drain": "to migrate all VMs of a host, use: vswitchctl evacuate HOST",
+    "explain": "use vswitchctl schema for the keys of a file, or vswitchctl trace for a packet's path",
+    "fmt": "use: vswitchctl convert FILE --to yaml",
+    "cluster": "use vswitchctl db status for the cluster, or vswitchctl show hosts for its hosts",
+}
+"""What to use instead of a command that does not exist."""
+
+SUBCOMMAND_ADVICE: Final = {
+    **{
+        (noun, verb): f"use: vswitchctl {noun} {right}"
+        for noun in ("acl", "group", "node")
+        for verbs, right in ((CREATE_VERBS, "set TOPOLOGY NAME FILE"), (DELETE_VERBS, "remove TOPOLOGY NAME"))
+        for verb in verbs
+        if verb not in ("set", "remove")
+    },
+    **{
+        ("host", verb): "add the host to the topology file, and use: vswitchctl db join"
+        for verb in CREATE_VERBS
+    },
+    **{("host", verb): "use: vswitchctl host forget NAME" for verb in DELETE_VERBS},
+    **{("token", verb): "use: vswitchctl token create" for verb in ("add", "new")},
+    **{("token", verb): "use: vswitchctl token revoke TOKEN" for verb in DELETE_VERBS},
+    **{("lab", verb): "use: vswitchctl lab up FILE" for verb in (*CREATE_VERBS, "start", "deploy")},
+    **{("lab", verb): "use: vswitchctl lab down NAME" for verb in (*DELETE_VERBS, "stop")},
+    **{("vm", verb): _VIRSH for verb in (*CREATE_VERBS, *DELETE_VERBS, "start", "stop", "launch", "console")},
+    **{("vm", verb): ADVICE["move"] for verb in ("move", "migrate")},
+    **{("host", verb): ADVICE["drain"] for verb in ("drain", "evacuate")},
+}
+"""What to use instead of a subcommand that does not exist."""
+
+
+def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
+    """Return the command line that the user meant. `arguments` begins with the name of the command.
+
+    Raise UserError for a known guess that must not run. Return any other command line unchanged.
+    """
+    first, *rest = arguments
+    if first in GROUPS:
+        return _translate_subcommand(first, rest)
+    if first in LISTING_COMMANDS:
+        return [first, *_without_read_verb(first, rest)]
+    if first in commands:
+        return arguments
+    if first in READ_VERBS:
+        return ["show", *rest]
+    if first in SYNONYMS:
+        return [SYNONYMS[first], *rest]
+    if first in ADVICE:
+        raise UserError(f"there is no command '{first}'", ADVICE[first])
+    from vswitchctl.cli.show.nouns import NOUNS
+
+    return _translate_noun(first, NOUNS[first], rest, commands) if first in NOUNS else arguments
+
+
+def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collection[str]) -> list[str]:
+    """Translate a command line that begins with a noun of `show`, such as `network list`."""
+    verb = rest[0] if rest else ""
+    if verb == "help":
+        return ["help", "show"]
+    if verb in READ_VERBS:
+        return ["show", plural, *rest[1:]]
+    if verb not in (*CREATE_VERBS, *DELETE_VERBS) and not (plural == "topologies" and verb in commands):
+        return ["show", plural, *rest]
+    if plural == "topologies" and verb in commands:
+        advice = f"use: vswitchctl {' '.join(rest)}"
+    elif plural == "topologies" and verb in DELETE_VERBS:
+        advice = _DESTROY
+    else:
+        advice = SUBCOMMAND_ADVICE.get((plural.removesuffix("s"), verb), _EDIT_FILE)
+    raise UserError(f"there is no command '{noun} {verb}'", advice)
+
+
+def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
+    verb, *rest = arguments or [""]
+    listing = GROUPS[group]
+    if verb == "help":
+        return ["help", group, *rest]
+    if (group, verb) in SUBCOMMAND_ADVICE:
+        raise UserError(f"there is no command '{group} {verb}'", SUBCOMMAND_ADVICE[group, verb])
+    if listing is None or verb not in READ_VERBS:
+        return [group, *arguments]
+    if verb in LIST_VERBS or group in ("lab", "db", "pki"):
+        return [*listing, *rest]
+    if group in ("acl", "group", "node") and (_count_names(rest) > 1 or {"-h", "--help"} & set(rest)):
+        return [group, "show", *rest]
+    return ["show", f"{group}s", *rest]
+
+
+def _count_names(arguments: list[str]) -> int:
+    """Count the arguments that are neither an option nor the value of an option."""
+    with_value = ("-o", "--output", "--format", "--host", "--topology")
+    pairs = zip(["", *arguments], arguments, strict=False)
+    return sum(before not in with_value and (text == "-" or text[:1] != "-") for before, text in pairs)
+
+
+def _without_read_verb(command: str, arguments: list[str]) -> list[str]:
+    """Remove a verb such as `list` if it cannot be the name of an object.
+
+    If the verb can be a name, `Command.invoke` looks for an object of that name first.
+    """
+    if not arguments or arguments[0] not in READ_VERBS or "--flush" in arguments:
+        return arguments
+    has_name = len(arguments) > 1 and not arguments[1].startswith("-")
+    return arguments[1:] if has_name or command in ("events", "macs") else arguments

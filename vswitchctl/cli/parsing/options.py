@@ -1,0 +1,131 @@
+"""Accept the spellings of options that users know from kubectl, Incus and Terraform, such as `-o json`.
+
+An option that a command declares itself always keeps its meaning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.errors import UserError
+
+FORMAT_OPTIONS: Final = ("-o", "--output", "--format")
+JSON_FLAGS: Final = ("--json", "-json")
+FILE_OPTIONS: Final = ("-f", "--file", "--filename")
+TAKES_FILE_OPTION: Final = ("validate", "plan", "apply", "convert", "graph", "verify", "up")
+"""The commands that accept `-f FILE` for their argument. After `destroy`, `-f` could also mean "force"."""
+
+OPTION_ADVICE: Final = {
+    ("apply", "--dry-run"): "to see what would change, use: vswitchctl plan FILE",
+    ("apply", "-auto-approve"): "to apply without a question, add --yes",
+    ("apply", "--auto-approve"): "to apply without a question, add --yes",
+    ("destroy", "--dry-run"): "without --yes, the command shows the plan and asks before it deletes anything",
+    ("destroy", "-auto-approve"): "to destroy without a question, add --yes",
+    ("destroy", "--auto-approve"): "to destroy without a question, add --yes",
+    ("destroy", "--force"): "to destroy without a question, add --yes",
+    ("destroy", "-f"): "use vswitchctl destroy FILE, and add --yes to skip the question",
+}
+
+
+class Word(NamedTuple):
+    """An option with its value, or a positional argument. `typed` holds the arguments as they were typed."""
+
+    option: str | None
+    value: str | None
+    typed: Sequence[str]
+
+
+def declared_options(command: Any) -> dict[str, Any]:
+    """Return the options of a command by each of their spellings."""
+    return {
+        spelling: param
+        for param in command.params
+        if param.param_type_name == "option"
+        for spelling in (*param.opts, *param.secondary_opts)
+    }
+
+
+def split_words(arguments: Sequence[str], options: dict[str, Any]) -> Iterator[Word]:
+    """Pair each option with its value. Everything from `--` on is returned as one word."""
+    position = 0
+    while position < len(arguments):
+        text, length = arguments[position], 1
+        option, equals, attached = text.partition("=")
+        if text == "--":
+            yield Word("--", None, arguments[position:])
+            return
+        if not text.startswith("-") or text == "-":
+            yield Word(None, text, [text])
+        elif text.startswith("-o") and text != "-o":
+            yield Word("-o", text[2:].removeprefix("="), [text])
+        elif equals:
+            yield Word(option, attached, [text])
+        elif _takes_value(text, options) and position + 1 < len(arguments):
+            length = 2
+            yield Word(text, arguments[position + 1], arguments[position : position + 2])
+        else:
+            yield Word(text, None, [text])
+        position += length
+
+
+def _takes_value(option: str, options: dict[str, Any]) -> bool:
+    if option in options:
+        return not (options[option].is_flag or options[option].count)
+    return option in (*FORMAT_OPTIONS, *FILE_OPTIONS)
+
+
+def asks_for_json(word: Word, options: dict[str, Any]) -> bool:
+    """Return whether the word is a spelling of `--json`. Raise UserError if it asks for another format."""
+    if word.option in JSON_FLAGS:
+        return word.value is None
+    if word.option not in FORMAT_OPTIONS:
+        return False
+    is_json = (word.value or "").lower() == "json"
+    if word.option in options:
+        # The option `flows --format` has a list of choices, and `json` is not in that list.
+        choices = getattr(options[word.option].type, "choices", None)
+        return is_json and choices is not None and "json" not in choices
+    if not is_json:
+        problem = (
+            f"there is no output format '{word.value}'" if word.value else f"{word.option} needs a format"
+        )
+        raise UserError(problem, f"use {word.option} json, or omit the option to get text")
+    return True
+
+
+def command_arguments(command: Any, arguments: Sequence[str]) -> list[str]:
+    """Return the arguments of a command in the spellings that the command declares."""
+    options = declared_options(command)
+    if "--json" not in options and command.name not in TAKES_FILE_OPTION:
+        return list(arguments)  # This includes `lab exec`, whose arguments belong to another program.
+    has_argument = any(param.param_type_name == "argument" for param in command.params)
+    takes_file = has_argument and command.name in TAKES_FILE_OPTION
+    result: list[str] = []
+    for word in split_words(arguments, options):
+        is_unknown = word.option not in options
+        if "--json" in options and asks_for_json(word, options):
+            result.append("--json")
+        elif is_unknown and takes_file and word.option in FILE_OPTIONS and word.value:
+            result.append(word.value)
+        elif is_unknown and (advice := OPTION_ADVICE.get((command.name, word.option or ""))):
+            raise UserError(f"{command.name} has no option {word.option}", advice)
+        else:
+            result += word.typed
+    return result
+
+
+def take_leading_json(group: Any, arguments: Sequence[str]) -> tuple[list[str], bool]:
+    """Remove the spellings of `--json` that precede a subcommand, and return whether there was one."""
+    options = declared_options(group)
+    kept: list[str] = []
+    position, wants_json = 0, False
+    for word in split_words(arguments, options):
+        if word.option is None:
+            break
+        position += len(word.typed)
+        if asks_for_json(word, options):
+            wants_json = True
+        else:
+            kept += word.typed
+    return [*kept, *arguments[position:]], wants_json
