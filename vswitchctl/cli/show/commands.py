@@ -33,6 +33,11 @@ COMMANDS: Final = {
 
 def run_command(ctx: typer.Context, plural: str, name: str | None, topology: str | None, json: bool) -> None:
     """Run the command of a noun. The option `--host` reaches the command through the context."""
+    if plural == "events" and name is not None and "/" not in name:  # The list would always be empty.
+        raise UserError(
+            f"'{name}' is not the path of an entity",
+            f"write 'show events nodes/{name}', or select a kind: vswitchctl events --kind {name}",
+        )
     command = COMMANDS[plural]
     function = getattr(import_module(f"vswitchctl.cli.{command.module}"), command.function)
     parameters = signature(function).parameters
