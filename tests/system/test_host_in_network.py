@@ -31,8 +31,8 @@ links:
 def with_host() -> str:
     """The topology with what the manual adds to it."""
     page = (ROOT / "docs" / "topology.md").read_text().partition(f"# {TITLE}\n")[2]
-    (node, link) = re.findall(r"^  (host: .*|- \{ends: \[host, br-a\]\})$", page, re.MULTILINE)
-    return LAN.replace("  guest:", f"  {node}\n  guest:") + f"  {link}\n"
+    (node,) = re.findall(r"^  (host: .*)$", page, re.MULTILINE)
+    return LAN.replace("  guest:", f"  {node}\n  guest:")
 
 
 def test_the_hosts_only_way_out_becomes_an_uplink(stack: Stack, tmp_path: Path) -> None:

@@ -229,8 +229,9 @@ def test_the_list_of_errors_ends_at_its_limit() -> None:
 def test_the_manual_lists_each_limit() -> None:
     from vswitchctl.compiler import budget, flow_limits
     from vswitchctl.model.topology import MAX_TRUNK_INTERFACES
-    from vswitchctl.topology import document, free_addresses
+    from vswitchctl.topology import document, free_addresses, source
     from vswitchctl.topology.formats import expansion
+    from vswitchctl.topology.short_forms import host_bridges
 
     section = (ROOT / "docs/topology.md").read_text().partition("\n## Limits\n")[2].partition("\n## ")[0]
     listed = [line.split(" | ")[1] for line in section.splitlines() if line.startswith("| ")][2:]
@@ -244,6 +245,9 @@ def test_the_manual_lists_each_limit() -> None:
         flow_limits.MAX_ALLOWED_PAIRS,
         free_addresses.MAX_FURTHER_ADDRESSES,
         MAX_TRUNK_INTERFACES,
+        host_bridges.MAX_HOST_LINKS,
+        host_bridges.MAX_UPLINK_VLANS,
+        source.MAX_NODES,
         document.MAX_FINDINGS,
     )
     assert listed == [f"{expansion.MAX_REPEATED_BYTES // 2**20} MiB", *(f"{number:,}" for number in numbers)]

@@ -120,7 +120,7 @@ def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
     """Return the path under which an issue of a link is reported.
 
     A link of the changed node is reported at its interface. The link's number in the stored topology would
-    mean nothing to the user, who may have written only a `bridge` key.
+    mean nothing to the user, because the file may have only a `bridge` key.
     """
     for end in link.ends:
         node, interface = split_end(end)
