@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.support import documents
 from tests.support.simulation.compiled import allocated, compiled_with_ports
@@ -16,7 +15,7 @@ from vswitchctl.model.flow import Flow, table_id
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.topology.load import load
+from vswitchctl.topology.load import load, load_text
 
 ROOT = Path(__file__).parents[2]
 FILES = sorted(
@@ -107,7 +106,7 @@ def topologies() -> Iterator[Topology]:
     for file in FILES:
         yield load(file, run_python=True).require()
     for text in SHOWN:
-        yield Topology.model_validate(yaml.safe_load(text))
+        yield load_text(text).require()
 
 
 @pytest.fixture(scope="module")
