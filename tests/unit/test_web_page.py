@@ -93,4 +93,4 @@ def test_a_checkout_without_the_page_says_how_it_is_built(get: Get, monkeypatch:
     monkeypatch.setattr(files, "is_built", lambda: False)
     answer = get("/ui/")
     assert answer.status_code == 503
-    assert "scripts/page" in answer.text
+    assert "vswitchctl ui --build" in answer.text

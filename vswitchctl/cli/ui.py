@@ -37,6 +37,14 @@ def ui(
     open_browser: Annotated[
         bool, typer.Option("--browser/--no-browser", help="Open the page where there is a desktop.")
     ] = True,
+    build: Annotated[
+        bool,
+        typer.Option(
+            "--build",
+            help="Download the graph library of the web UI with npm, and exit. You need this only if npm "
+            "was missing when you installed vswitchctl with pip.",
+        ),
+    ] = False,
 ) -> None:
     """Open the web UI. It shows the hosts, VMs, paths, dropped packets and changes as they happen.
 
@@ -44,6 +52,9 @@ def ui(
     """
     from vswitchctl.cli.common.client import Client
 
+    if build:
+        _build()
+        return
     where = context.daemon_at(ctx)
     _require_built()
     with Client(where) as client:
@@ -83,11 +94,21 @@ def serve_lab_page(lab: Lab, port: int) -> None:
     _serve(httpx.AsyncClient(transport=transport, base_url="http://vswitchctl", timeout=timeout), port)
 
 
+def _build() -> None:
+    from vswitchctl.page import graph_library
+
+    try:
+        graph_library.install()
+    except graph_library.DownloadError as error:
+        raise UserError(f"cannot build the web UI: {error.reason}", error.remedy) from error
+    print_lines(("The web UI is ready. Open it with 'vswitchctl ui'.",))
+
+
 def _require_built() -> None:
-    from vswitchctl.page.files import NOT_BUILT, is_built
+    from vswitchctl.page.files import BUILD_REMEDY, MISSING_LIBRARY, is_built
 
     if not is_built():
-        raise UserError("the web page is not built", NOT_BUILT.partition(": ")[2].strip())
+        raise UserError(MISSING_LIBRARY, BUILD_REMEDY)
 
 
 def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> None:

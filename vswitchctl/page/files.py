@@ -15,6 +15,8 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from vswitchctl.page.graph_library import SCRIPT_NAME
+
 STATIC = Path(__file__).with_name("static")
 PREFIX = "/ui/"
 
@@ -35,7 +37,11 @@ HEADERS = {
     "Vary": "Accept-Encoding",
 }
 
-NOT_BUILT = "The web page is not built: run scripts/page in the checkout, and install from there again\n"
+MISSING_LIBRARY = (
+    "the graph library of the web UI is missing, because npm could not download it at installation"
+)
+BUILD_REMEDY = "install npm, for example with 'sudo apt install npm', and then run 'vswitchctl ui --build'"
+NOT_BUILT = f"The web UI is not available: {MISSING_LIBRARY}. On the daemon's host, {BUILD_REMEDY}.\n"
 
 
 class PageFile(NamedTuple):
@@ -58,8 +64,11 @@ def page_files() -> dict[str, PageFile]:
 
 
 def is_built() -> bool:
-    """Whether the graph library is there, which no checkout contains."""
-    return "vendor/cytoscape.js" in page_files()
+    """Return whether the graph library is installed. A running daemon notices when the library is added."""
+    name = f"vendor/{SCRIPT_NAME}"
+    if name not in page_files() and (STATIC / name).is_file():
+        page_files.cache_clear()
+    return name in page_files()
 
 
 def _read(path: Path) -> PageFile:

@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.support.installed.checkout import CHECKOUT, NotPreparedError, native_release
 
 SOURCES = (
-    *("vswitchctl", "openflow_apps", "topologies", "pyproject.toml", "README.md", "LICENSE"),
+    *("vswitchctl", "openflow_apps", "topologies", "pyproject.toml", "setup.py", "README.md", "LICENSE"),
     *("requirements.txt", "requirements-build.txt", "scripts/package", "scripts/man-pages"),
     *("scripts/debian", "scripts/debian-root"),
 )
