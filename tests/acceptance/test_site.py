@@ -10,6 +10,7 @@ import json
 import time
 from pathlib import Path
 
+import httpx
 import pytest
 
 from tests.support.daemon.stack import until
@@ -23,12 +24,12 @@ from tests.support.installed.site import (
     DATABASE_ADDRESS,
     ECHO_PORT,
     FLOATING_IP,
+    FORWARDED_PORT,
     HTTP_PORT,
     INTERNET_SERVER,
     NAT_ADDRESS,
     VLANS,
     WAN_GATEWAY,
-    WEB1_MAC,
     Site,
     assert_only_echo_is_allowed,
     connect_from_vm,
@@ -37,6 +38,7 @@ from tests.support.installed.site import (
 )
 from tests.support.installed.sockets import assert_echoes, connect
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
+from vswitchctl.page.graph_library import SCRIPT_NAME, VENDOR_DIRECTORY
 
 PKI = "/var/lib/vswitchctl/pki"
 
@@ -78,6 +80,12 @@ def let_libvirt_listen(site: Site) -> None:
     site.on_each_hypervisor(lambda host: host.run(commands))
 
 
+def write_a_first_file(site: Site) -> None:
+    """Follow docs/start.md. The file is not applied, because the site has a file of its own."""
+    site.hv1.run("cd /root; vswitchctl init first.yaml; vswitchctl validate --strict first.yaml")
+    assert TRUNK_NIC in site.hv1.run("cat /root/first.yaml")
+
+
 def apply_the_file(site: Site) -> None:
     """Nothing but vswitchctl sets the trunk's device up, now and after a reboot."""
     site.hv2.upload(Path(__file__).with_name("shop.yaml"), "/root/shop.yaml")
@@ -88,8 +96,7 @@ def apply_the_file(site: Site) -> None:
 
 def create_two_vms(site: Site) -> None:
     """Follow docs/vms.md. Both VMs get their address by DHCP."""
-    # Workaround: web1 needs the MAC address with which shop.yaml declares it for its floating IP.
-    site.web1.create(f"--network network=web,mac={WEB1_MAC}")
+    site.web1.create("--network network=web")
     site.web2.create("--network network=web --autostart")
     for vm in (site.web1, site.web2):
         vm.attach_console(site.hv1)
@@ -121,6 +128,30 @@ def reach_the_outside(site: Site) -> None:
 def reach_the_vm_from_outside(site: Site) -> None:
     """The ACL opens the web server to the database's network, and only the echo service to the outside."""
     assert_only_echo_is_allowed(site.outside, FLOATING_IP)
+    with connect(site.outside, NAT_ADDRESS, FORWARDED_PORT) as connection:
+        assert_echoes(connection, "the port forward leads to web2")
+
+
+def reach_a_vm_of_the_port_group(site: Site) -> None:
+    """Only the rules that name the port group admit this connection."""
+    assert site.web2.run(f"wget -q -O - http://{site.leases[site.web1]}/").strip() == "web1"
+
+
+def list_the_objects(site: Site) -> None:
+    """Follow docs/inspect.md, on a host that has no VM."""
+    addresses = site.hv3.run("vswitchctl show addresses web")
+    for vm, address in site.leases.items():
+        assert any(vm.name in line and address in line for line in addresses.splitlines()), addresses
+    assert FLOATING_IP in site.hv3.run("vswitchctl nat list -o json")
+    site.hv2.run("vswitchctl verify /root/shop.yaml")
+
+
+def load_the_web_ui(site: Site) -> None:
+    """The service sends the graph library, which the repository does not contain."""
+    transport = httpx.HTTPTransport(uds=str(site.hv1.path("/run/vswitchctl/api.sock")))
+    with httpx.Client(transport=transport, timeout=60) as client:
+        reply = client.get(f"http://localhost/ui/vendor/{SCRIPT_NAME}")
+    assert reply.content == (VENDOR_DIRECTORY / SCRIPT_NAME).read_bytes()
 
 
 def assert_the_database_is_cut_off(site: Site) -> None:
@@ -246,12 +277,16 @@ STEPS = (
     install_the_package,
     form_the_cluster,
     let_libvirt_listen,
+    write_a_first_file,
     apply_the_file,
     create_two_vms,
     resolve_names,
     route_over_the_trunk,
     reach_the_outside,
     reach_the_vm_from_outside,
+    reach_a_vm_of_the_port_group,
+    list_the_objects,
+    load_the_web_ui,
     find_a_pulled_cable,
     find_a_missing_vlan,
     migrate_to_another_host,

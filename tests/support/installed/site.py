@@ -30,7 +30,7 @@ NAT_ADDRESS = "198.51.100.10"
 FLOATING_IP = "198.51.100.11"
 DATABASE_GATEWAY = "10.2.0.1"
 DATABASE_ADDRESS = "10.2.0.13"
-WEB1_MAC = "52:54:00:aa:00:01"
+FORWARDED_PORT = 7007
 
 INTERNET_SERVER = "203.0.113.5"
 """A second address of the site's router. The VMs reach it only by the default route."""
