@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from vswitchctl.cluster.api_errors import Reply, error_in
+from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.errors import Unreachable
-from vswitchctl.health.other_hosts import silent_host
 from vswitchctl.health.problems import group_faults
 from vswitchctl.health.underlay.layout import layout_of
 from vswitchctl.health.underlay.peer_readiness import peer_state

@@ -17,10 +17,11 @@ from vswitchctl.api.hosts import own_views, read_others
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.doctor import hosts as host_checks
 from vswitchctl.doctor.site_status import site_status
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.health.other_hosts import missing_host, silent_host
+from vswitchctl.health.other_hosts import missing_host
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.health import Health, HealthView, PartKind
 from vswitchctl.model.hosts import Question, StoredHost

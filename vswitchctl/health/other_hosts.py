@@ -1,33 +1,9 @@
-"""The health of other hosts that cannot report it themselves."""
+"""The health of a host that has never connected, and therefore cannot report it."""
 
 from __future__ import annotations
 
-from functools import partial
-
 from vswitchctl import config_file
-from vswitchctl.errors import NotFound, VswitchctlError
 from vswitchctl.model.health import Health, HealthView, host_cause
-
-
-def silent_host(host: str, error: VswitchctlError) -> HealthView:
-    """Return the health of a host whose daemon did not reply to a request for its health."""
-    view = partial(HealthView, host=host, kind="host", name=host)
-    if isinstance(error, NotFound):  # The daemon replied, but does not have the route.
-        return view(
-            health=Health.UNCHECKED,
-            reason=f"host {host} runs an older release of vswitchctl, which does not report its health",
-            remedy=f"Upgrade vswitchctl on host {host}.",
-        )
-    return view(
-        health=Health.DOWN,
-        reason=error.message if host in error.message else f"host {host} does not reply: {error.message}",
-        remedy=(
-            f"Check that host {host} runs and that its management network works. Then check its daemon: "
-            f"systemctl status vswitchctl. If the host is gone for good, remove it from the topologies, "
-            f"and run: vswitchctl host forget {host}"
-        ),
-        cause=host_cause(host),
-    )
 
 
 def missing_host(host: str) -> HealthView:
