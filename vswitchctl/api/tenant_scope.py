@@ -16,9 +16,10 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from vswitchctl.api.host import Host
+from vswitchctl.api.tenant_names import has_entity, own_endpoint
 from vswitchctl.api.tenant_views import own_nat_fields
 from vswitchctl.compiler.network_services import service_end
-from vswitchctl.errors import Forbidden, NotFound, Unreachable, UserError
+from vswitchctl.errors import Forbidden, NotFound, Unreachable
 from vswitchctl.memo import Latest
 from vswitchctl.model.access import TenantName
 from vswitchctl.model.connection_views import ConnectionQuery, MacQuery
@@ -242,7 +243,7 @@ class TenantScope:
             raise NotFound(f"no bridge '{bridge}'")
         for name, (noun, kinds) in NAMING.items():
             text = asked.get(name)
-            if isinstance(text, str) and not _has(known, text, kinds):
+            if isinstance(text, str) and not has_entity(known, text, kinds):
                 raise NotFound(f"no {noun} '{text}'")
 
     def trace(self, request: TraceRequest) -> TraceView:
@@ -253,8 +254,8 @@ class TenantScope:
                 raise self._unseen(f"a trace with {name}")
         if request.to is None:
             raise self._unseen("a trace that goes nowhere")
-        source = _end(known, request.source)
-        to = request.to if _is_address(request.to) else _end(known, request.to)
+        source = own_endpoint(known, request.source)
+        to = request.to if _is_address(request.to) else own_endpoint(known, request.to)
         try:
             view = self._host.traces.trace(request.model_copy(update={"source": source, "to": to}))
         except HostDown as error:
@@ -345,29 +346,6 @@ def _reduced_detail(detail: TopologyDetail, mine: Own, tenants: Iterable[TenantV
         tags={net: tag for net, tag in detail.tags.items() if net in mine.document.networks},
         entities=tuple(one for one in detail.entities if one.entity in mine.entities),
     )
-
-
-def _has(known: dict[str, Own], text: str, kinds: tuple[str, ...]) -> bool:
-    """NAME or TOPOLOGY/NAME, of one of the kinds; an entity has its kind in its name."""
-    for topology, mine in known.items():
-        for kind in kinds:
-            before = f"{kind}/" if kind else ""
-            if before + text in mine.entities or before + text.removeprefix(f"{topology}/") in mine.entities:
-                return True
-    return False
-
-
-def _end(known: dict[str, Own], text: str) -> str:
-    """'web1:eth0', or 'web1' alone, maybe behind TOPOLOGY/, with its topology, for others have a web1, too.
-
-    Raises NotFound, UserError where several of the tenant's topologies have one.
-    """
-    found = [name for name in known if _has({name: known[name]}, text, ("interfaces", "nodes"))]
-    if not found:
-        raise NotFound(f"no end '{text}'")
-    if len(found) > 1:
-        raise UserError(f"'{text}' is in topologies {', '.join(found)}", f"say which: {found[0]}/{text}")
-    return f"{found[0]}/{text.removeprefix(f'{found[0]}/')}"
 
 
 def _is_address(text: str) -> bool:
