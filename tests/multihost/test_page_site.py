@@ -168,6 +168,14 @@ def test_a_changed_rule_is_a_loss_and_a_gain(page: Page, rule: str, gained: str,
     expect(page.locator(".declared")).to_contain_text(re.compile(field))
 
 
+def test_the_plan_of_a_short_file_lists_a_name_without_a_vm(page: Page) -> None:
+    text = SITE.replace("{hv1: {}, hv2: {}, hv3: {}}", "[hv1, hv2, hv3]")
+    text = text.replace("gateway: 10.1.0.1}", "gateway: 10.1.0.1, libvirt: true}")
+    plan(page, f"{text}groups: {{front: {{members: [web/web9]}}}}\n")
+    line = len(text.splitlines()) + 1
+    expect(page.locator(".unmatched")).to_have_text(re.compile(rf"^web/web9 \(.*:{line}\)$"))
+
+
 def test_new_nat_traffic_is_listed_and_drawn(page: Page) -> None:
     document: dict[str, Any] = yaml.safe_load(SITE)
     document["networks"]["wan"] = {"tenant": "world", "subnets": ["192.0.2.0/24"], "gateway": "192.0.2.2"}

@@ -20,7 +20,7 @@ const ACTION_CLASSES = /** @type {Record<string, string>} */ ({ add: "good", cha
  * @param {any} plan a PlanView with its impact. A daemon of an older release omits `declared`.
  */
 export function impact({ map }, plan) {
-  const { changes = [], addresses = [], traffic: declaredTraffic = null } = plan.declared ?? {};
+  const { changes = [], addresses = [], unmatched_vms: unmatched = [], traffic: declaredTraffic = null } = plan.declared ?? {};
   const lines = plan.impact?.lines ?? [];
   const traffic = /** @type {TrafficChange[]} */ (declaredTraffic ?? trafficOfImpact(plan.impact ?? {}));
   const id = (/** @type {string} */ end) => (end === "outside" ? OUTSIDE : `${plan.topology}/${end.split(":")[0]}`);
@@ -37,6 +37,7 @@ export function impact({ map }, plan) {
     lines.length > 0 && element("details", {}, element("summary", {}, "Rules that decide"), list("rules", lines, ruleEntry, plan.impact.more)),
     plan.changes.length > 0 && element("details", {}, element("summary", {}, `${count(plan.changes.length, "change")} of devices and ports`),
       list("devices", plan.changes, (change) => [`${change.action} ${change.kind} ${change.name} `, element("span", { class: "soft" }, change.reason)])),
+    unmatched.length > 0 && [element("h3", {}, "Names that match no VM yet"), list("unmatched", unmatched, unmatchedEntry)],
     plan.warnings.map((/** @type {string} */ text) => element("p", { class: "warn" }, text)));
 }
 
@@ -62,6 +63,15 @@ function declaredEntry({ action, kind, name, source, context, fields }) {
     source && element("span", { class: "soft" }, ` (${source})`),
     context && element("div", { class: "soft" }, context),
     ...fields.map((field) => element("div", {}, element("code", {}, `${field.key}: ${values(field)}`))),
+  ];
+}
+
+/** @param {{ name: string, used_by: { entity: string, source: string | null }[], suggestion: string | null }} unmatched */
+function unmatchedEntry({ name, used_by: uses, suggestion }) {
+  return [
+    name,
+    element("span", { class: "soft" }, ` (${uses.map((use) => use.source ?? use.entity).join(", ")})`),
+    suggestion && element("div", { class: "soft" }, `Did you mean ${suggestion}?`),
   ];
 }
 
