@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from vswitchctl.flows.names import HostNames
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, INSIDE_SOURCE_RULE
+from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE
 from vswitchctl.model.state import Owner
 from vswitchctl.model.trace import Hop, Verdict
 from vswitchctl.pipeline import cookies
@@ -240,8 +240,12 @@ class Judge:
         router = self.rule_words(owner, 0)
         if rule == INSIDE_SOURCE_RULE:
             return f"the packet comes from outside, but its source address is behind {router}"
+        if step.table != NAT_OUT_DONE.id and FLOATING_RULE < rule < FORWARD_RULE:
+            return f"the target of this floating IP{self._line(owner, rule)} matches no VM yet"
         if step.table != NAT_OUT_DONE.id:
-            return f"{router} has no connection that it is of, and forwards no such port"
+            return (
+                f"{router} knows no connection for the packet, and forwards no such port"
+            )
         if rule == EXHAUSTED_RULE:
             return f"{router} has no free port for it, or no connection left"
         return f"{router} has no outer address for it"
