@@ -27,6 +27,7 @@ from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.libvirt_networks import with_networks, without_networks
 from vswitchctl.planning.numbers import CandidateNumbers
+from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.refuse import (
     refuse_bypassed,
     refuse_conflicts,
@@ -167,6 +168,7 @@ class Planner:
         self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
         refuse_older_hosts(topology, intent.get(topology.name), self._hosts)
         stored = intent.get(topology.name) or Stored(topology, 0, {}, home=self._loop.host)
+        refuse_new_keys(topology, stored.home or self._loop.host, self._hosts)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
         addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
         # Choosing addresses creates new objects. Reusing the equal objects of the stored topology saves a

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import SEPARATE, Overlay, Topology, Uplink
+from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph import wires
 from vswitchctl.topology.sharing import shares_layout
 
@@ -47,7 +47,7 @@ def refuse_older_hosts(
     if known is not None and shares_layout(topology, known.topology):
         return
     if _translates(topology) and not (known is not None and _translates(known.topology)):
-        older = _older(topology.hosts, hosts())
+        older = hosts_before(FIRST_WITH_LANS, topology.hosts, hosts())
         if older:
             raise Conflict(
                 f"{', '.join(older)}: an older release of vswitchctl runs there, which does not translate "
@@ -57,7 +57,7 @@ def refuse_older_hosts(
     sharing = _sharing_beside_tunnels(topology)
     if not sharing or (known is not None and sharing <= _sharing_beside_tunnels(known.topology)):
         return
-    older = _older(sharing, hosts())
+    older = hosts_before(FIRST_WITH_LANS, sharing, hosts())
     if older:
         raise Conflict(
             f"{', '.join(older)}: an older release of vswitchctl runs there, which would make a loop of a "
@@ -68,15 +68,6 @@ def refuse_older_hosts(
 
 def _translates(topology: Topology) -> bool:
     return any(router.outside is not None for router in topology.routers.values())
-
-
-def _older(names: Iterable[str], registered: Mapping[str, StoredHost]) -> list[str]:
-    return [host for host in sorted(names) if host in registered and _is_older(registered[host].version)]
-
-
-def _is_older(version: str) -> bool:
-    numbers = tuple(map(int, re.findall(r"\d+", version)[:3]))
-    return numbers < FIRST_WITH_LANS
 
 
 def _sharing_beside_tunnels(topology: Topology) -> frozenset[str]:

@@ -16,6 +16,7 @@ from vswitchctl.model.noun_views import GenerationView
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.views import OperationView
 from vswitchctl.operations.cluster import Everywhere
+from vswitchctl.planning.older_hosts import has_new_keys, require_vm_references
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.telemetry.journal import Journal
@@ -38,6 +39,8 @@ class PolicyWriter:
     def write(self, topology: str, change: PolicyChange, *, expected_generation: int | None = None) -> Stored:
         """Raises InvalidTopology with all errors of the change, and what `write_policy` raises."""
         users_of = self._users.setdefault(topology, Latest(users))
+        if has_new_keys(change) and (known := self._store.read().get(topology)):
+            require_vm_references(known.topology, known.home, self._store.hosts)
         return self._store.write_policy(
             topology,
             change,

@@ -89,7 +89,7 @@ def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmRefe
     A reference that matches only a VM which the document declares as a node is left out.
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
-    for entity, text in _named_endpoints(document):
+    for entity, text in named_endpoints(document):
         if name := parse_reference(text):
             users[name.network, name.domain_name][entity] = None
     by_name = claimants(members, document.hosts) if users else {}
@@ -105,7 +105,7 @@ def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmRefe
     return tuple(references)
 
 
-def _named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
+def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
     """Yield each text that may be a reference, together with the path of its entity."""
     for name, router in document.routers.items():
         for number, text in enumerate(router.floating.values(), 1):

@@ -1,0 +1,66 @@
+"""Keys that concern joined VMs are refused while a host of the topology runs an older release."""
+
+from __future__ import annotations
+
+import pytest
+
+from vswitchctl import __version__
+from vswitchctl.errors import Conflict
+from vswitchctl.model.hosts import StoredHost
+from vswitchctl.model.intent import PolicyChange
+from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_keys
+from vswitchctl.topology.load import load_text
+
+SITE = """
+name: shop
+hosts: [hv1, hv2]
+networks:
+  web: {subnets: [10.1.0.0/24], gateway: 10.1.0.1, libvirt: true, portgroups: {default: {GROUP}}}
+  wan: {subnets: [198.51.100.0/24], gateway: 198.51.100.2}
+routers:
+  edge: {networks: [web], outside: wan, routes: [{to: default, via: 198.51.100.1}], nat: 198.51.100.10, NAT}
+nodes: {rack: {kind: lan, hosts: all, interface: eno1, trunk: {web: 101, wan: 104}}}
+groups: {front: {MEMBERS}}
+acls: {web: [{direction: in, action: deny, PEER}]}
+"""
+OLD_KEYS = {"GROUP": "", "NAT": "", "MEMBERS": "addresses: [10.9.0.0/24]", "PEER": "from: {group: front}"}
+NEW_KEYS = [
+    ("GROUP", "allowed: [{ip: 10.1.0.250}]"),
+    ("NAT", "floating: {198.51.100.11: web/web1}"),
+    ("NAT", "forwards: [{port: 8080, to: 'web/web1:80'}]"),
+    ("MEMBERS", "members: [web/web1]"),
+    ("PEER", "from: {interface: web/web1}"),
+    ("PEER", "from: {portgroup: web/default}"),
+]
+
+
+def site(**keys: str):
+    text = SITE
+    for placeholder, value in (OLD_KEYS | keys).items():
+        text = text.replace(placeholder, value)
+    return load_text(text).require()
+
+
+def hosts(**versions: str):
+    return lambda: {name: StoredHost(name, version) for name, version in versions.items()}
+
+
+@pytest.mark.parametrize(("placeholder", "value"), NEW_KEYS)
+def test_a_new_key_needs_the_new_release_on_the_hosts_of_the_topology(placeholder: str, value: str) -> None:
+    topology = site(**{placeholder: value})
+    with pytest.raises(Conflict, match="would not enforce it: hv2"):
+        refuse_new_keys(topology, "hv1", hosts(hv1=__version__, hv2="0.2.0"))
+    refuse_new_keys(topology, "hv1", hosts(hv1=__version__, hv2="0.10.0", unrelated="0.2.0"))
+
+
+def test_released_keys_work_with_older_hosts() -> None:
+    topology, older = site(), hosts(hv1=__version__, hv2="0.2.0")
+    refuse_new_keys(topology, "hv1", older)
+    assert not has_new_keys(PolicyChange("acls", "web", topology.acls["web"]))
+
+
+@pytest.mark.parametrize(("placeholder", "value"), NEW_KEYS[3:])
+def test_a_single_acl_or_group_is_checked_too(placeholder: str, value: str) -> None:
+    section, name = ("acls", "web") if placeholder == "PEER" else ("groups", "front")
+    change = PolicyChange(section, name, getattr(site(**{placeholder: value}), section)[name])
+    assert has_new_keys(change)
