@@ -26,6 +26,7 @@ from vswitchctl.model.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.address_pools import bare
 from vswitchctl.topology.checks.automatic_addresses import taken_over
 from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.source import Path
 from vswitchctl.topology.validate import issues
 
@@ -85,7 +86,7 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
         elif len(bridges) == 1:
             yield Link(ends=(end, bridges[0]))
         else:
-            listed = ", ".join(bridges[:8]) or "none"
+            listed = list_some(bridges) or "none"
             raise UserError(
                 f"which bridge is '{end}' linked to? The topology has: {listed}",
                 f"add links: [{{ends: ['{end}', BRIDGE]}}]; in a node's file, 'bridge: BRIDGE' does the same",

@@ -243,9 +243,7 @@ class Judge:
         if step.table != NAT_OUT_DONE.id and FLOATING_RULE < rule < FORWARD_RULE:
             return f"the target of this floating IP{self._line(owner, rule)} matches no VM yet"
         if step.table != NAT_OUT_DONE.id:
-            return (
-                f"{router} knows no connection for the packet, and forwards no such port"
-            )
+            return f"{router} knows no connection for the packet, and forwards no such port"
         if rule == EXHAUSTED_RULE:
             return f"{router} has no free port for it, or no connection left"
         return f"{router} has no outer address for it"

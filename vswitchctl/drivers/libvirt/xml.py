@@ -89,7 +89,9 @@ def interfaces(text: str) -> Interfaces:
     if len(nodes) > MAX_INTERFACES:
         problems.append(f"it has {len(nodes)} NICs, of which {MAX_INTERFACES} are looked at")
     agent = root.find(f"./devices/channel/target[@name='{AGENT_CHANNEL}']")
-    return Interfaces(tuple(found), "; ".join(problems[:4]), _get(agent, "state") == "connected")
+    if len(problems) > 4:
+        problems[4:] = [f"and {len(problems) - 4} more problems"]
+    return Interfaces(tuple(found), "; ".join(problems), _get(agent, "state") == "connected")
 
 
 def nic(text: str, mac: str) -> str:

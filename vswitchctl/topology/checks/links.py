@@ -21,6 +21,7 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.model.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
+from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.source import Path, shown
 
 
@@ -214,12 +215,8 @@ def networks_whole(subject: Subject) -> Iterator[Issue]:
     for name in subject.topology.networks:
         parts = subject.partitions(name)
         if len(parts) > 1:
-            listed = " | ".join([*(_part(part) for part in parts[:4]), *(["..."] if len(parts) > 4 else [])])
+            listed = " | ".join(list_some(sorted(part)) for part in parts[:4])
+            listed += f" | and {len(parts) - 4:,} more" if len(parts) > 4 else ""
             message = f"network '{name}' falls into {len(parts)} parts with no path between them: {listed}"
             remedy = "link a bridge of one part to a bridge of the other"
             yield Issue(("networks", name), message, remedy, "warning")
-
-
-def _part(part: frozenset[str]) -> str:
-    names = sorted(part)
-    return ", ".join(names[:6]) + (", ..." if len(names) > 6 else "")

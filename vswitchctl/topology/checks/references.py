@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.model.topology import VLAN_MAX, EndpointNode, Lan, LinuxBridge, Uplink, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.source import Path, shown
 
 
@@ -55,7 +56,7 @@ def tenants_match(subject: Subject) -> Iterator[Issue]:
 
 def _own_networks(subject: Subject, tenant: str) -> str:
     own = [name for name, network in subject.topology.networks.items() if network.tenant == tenant]
-    return f": {', '.join(own[:8])}" if own else ""
+    return f": {list_some(own)}" if own else ""
 
 
 def vlan_tags(subject: Subject) -> Iterator[Issue]:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_interface, ip_network
-from itertools import islice
 
 from vswitchctl.model.topology import Bridge, Network, Router, RouterRoute
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.graph import joins_by_linux_bridges
-from vswitchctl.topology.nearest import MOST_LISTED, list_some
+from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.routing import AnyNetwork, RoutedSubnets, routed_subnets
 from vswitchctl.topology.source import Path
 from vswitchctl.topology.subnet_index import index_subnets
@@ -191,7 +190,7 @@ def _next_hop(
     found = next((name for name, _ in subnets.around(ip_network(route.via))), None)
     if found is None:
         if all(name in topology.networks for name in router.networks):
-            listed = ", ".join(map(str, subnets.all[:MOST_LISTED]))
+            listed = list_some(subnets.all)
             yield Issue(where, f"{via} is in no network of this router", f"choose one of {listed}")
     elif route.via in topology.networks[found].gateway:
         yield Issue(where, f"{via} is this router's own address", "name the next router's")
@@ -260,6 +259,6 @@ def _carried(subject: Subject, network: str, entries: Sequence[str], path: Path)
         topology, network, subject.wires
     ):
         message = f"network '{network}' runs through Linux bridges, which cannot tell routed frames apart"
-        listed = (name for name, node in topology.nodes.items() if isinstance(node, Bridge))
-        remedy = f"link its Open vSwitch bridges directly ({', '.join(islice(listed, 4))})"
+        bridges = [name for name, node in topology.nodes.items() if isinstance(node, Bridge)]
+        remedy = f"link its Open vSwitch bridges directly ({list_some(bridges)})"
         yield Issue(path, message, remedy)
