@@ -29,7 +29,6 @@ nodes:
 
 NODE = """\
 kind: namespace
-tenant: short
 bridge: br-far
 interfaces: {eth0: {network: web, ip: 10.1.0.13/24}}
 """

@@ -84,7 +84,11 @@ def put(
     import_when_used("networkx")
     from vswitchctl.topology.node_file import load_node
 
-    document, source = load_node(file, name)
+    def stored_tenants() -> list[str]:
+        with context.client(ctx) as client:
+            return list(client.topology(topology).document.tenants)
+
+    document, source = load_node(file, name, stored_tenants)
     _change(ctx, topology, name, document, source, dry_run, timeout if wait else None, json, verbose)
 
 

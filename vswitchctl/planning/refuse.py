@@ -18,6 +18,7 @@ from vswitchctl.model.state import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.topology.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, entity_of, unqueued
 from vswitchctl.topology.mtu import long_packets
+from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted
 
 FEW = 4
@@ -64,7 +65,10 @@ def refuse_conflicts(
                 problems += _not_ours(topology, kind, name, entity, netlink, ovs)
     problems += [f"topology '{other}' already has {_few(names)}" for other, names in theirs.items()]
     if problems:
-        raise Conflict(_few(problems, "; "), "rename the nodes, or remove what has their names")
+        remedy = "rename the nodes, or remove what has their names"
+        if any(name.startswith(DEFAULT_PREFIX) for names in theirs.values() for name in names):
+            remedy += "; if 'hosts: all' added the bridges, set 'bridge_prefix: NAME-' on that node"
+        raise Conflict(_few(problems, "; "), remedy)
 
 
 def _not_ours(

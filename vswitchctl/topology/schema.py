@@ -210,7 +210,7 @@ _EXAMPLES: Final[dict[tuple[str, str], list[Any]]] = {
 _LISTS: Final = (
     ("Host", "routes"), ("Namespace", "routes"), ("Tun", "routes"), ("Router", "routes"),
     ("Interface", "allowed"), ("Group", "members"), ("Dhcp", "routes"),
-    ("Router", "forwards"),
+    ("Router", "forwards"), ("PortGroup", "allowed"),
 )  # fmt: skip
 """Lists that may be written as a single item."""
 

@@ -36,8 +36,8 @@ def check_text(text: str) -> None:
 
 def write_file(file: Path, text: str, *, force: bool) -> None:
     try:
-        with file.open("w" if force else "x", encoding="utf-8") as stream:
-            stream.write(text)
+        with file.open("w" if force else "x", encoding="utf-8") as target:
+            target.write(text)
     except OSError as error:
         raise UserError(
             f"cannot write {file}: {error.strerror}", "name a file in another directory, or - to print it"
@@ -51,8 +51,8 @@ def write_schema(file: Path, *, force: bool) -> str:
     text = json_schema_text()
     try:
         if not (file.is_file() and file.read_bytes() == text.encode()):
-            with file.open("w" if force else "x", encoding="utf-8") as stream:
-                stream.write(text)
+            with file.open("w" if force else "x", encoding="utf-8") as target:
+                target.write(text)
     except FileExistsError:
         command = f"vswitchctl schema > {shell_word(file)}"
         return f"{file} was kept, but it is not the schema of this version. To update it, run: {command}"

@@ -161,11 +161,16 @@ def everything_linked(subject: Subject) -> Iterator[Issue]:
             message = f"interface '{placed.end}' is linked to nothing"
             of_nic = isinstance(placed.node, Vm) and tag_of(placed.end)
             end = carrier_of(placed.end) if of_nic else placed.end
-            yield Issue(placed.path, message, f'add a link: {{ends: ["{end}", BRIDGE]}}', "warning")
+            remedy = f"write 'bridge: BRIDGE' here, or add a link: {{ends: [\"{end}\", BRIDGE]}}"
+            yield Issue(placed.path, message, remedy, "warning")
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Uplink) and name not in named:
             message = f"uplink '{name}' is linked to nothing"
-            yield Issue(("nodes", name), message, f"add a link: {{ends: [{name}, BRIDGE]}}")
+            yield Issue(
+                ("nodes", name),
+                message,
+                f"write 'bridge: BRIDGE' here, or add a link: {{ends: [{name}, BRIDGE]}}",
+            )
 
 
 def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
