@@ -213,7 +213,8 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
     for one in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + one.number)
         yield _IN_FLOATING(rule, router=router.router, address=one.address, zone=router.zone, inner=one.inner)
-    for address, number in router.unassigned:  # Packets of known connections must not reach a former target.
+    # Drop packets for a floating IP that has no VM, so that known connections cannot reach its former VM.
+    for address, number in router.unassigned:
         match = {ROUTER: router.router, **_IPV4, f.IPV4_DST: address}
         yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
     for forward in router.forwards:

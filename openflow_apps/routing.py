@@ -321,7 +321,8 @@ def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterato
     """Answer ARP requests for the addresses of a router in its outer network; learn MACs from next hops'."""
     mark = cookie(router.owner, SOURCE_RULE)
     floating = {one.address: one for one in router.floating}
-    unassigned = dict(router.unassigned)  # A reply to a ping would suggest that the VM is there.
+    # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
+    unassigned = dict(router.unassigned)
     for address in router.single:
         if other_host(router, address):
             continue

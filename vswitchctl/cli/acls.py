@@ -62,7 +62,10 @@ def acls(
 
 
 def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
-    """Return the rules of an ACL or of a topology. An ACL's name overrides a topology and a file."""
+    """Return the rules of an ACL or of a topology.
+
+    If `name` matches an ACL and also a topology or a file, the function selects the ACL.
+    """
     rules = client.acls()
     if name is None:
         return rules

@@ -116,7 +116,9 @@ def commands_of(file: str) -> dict[str, Any]:
     """Return the commands that a file of this package defines, by name and in the order of `--help`."""
     app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
     names = [name for name, its_file in FILES.items() if its_file == file]
-    if hasattr(module, "register"):  # The file has groups, or commands that are not named like functions.
+    # A module has `register` if it defines command groups, or commands whose names differ from the names of
+    # their functions.
+    if hasattr(module, "register"):
         module.register(app)
     else:
         for name in names:

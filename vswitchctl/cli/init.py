@@ -146,7 +146,10 @@ def _default_name(file: Path, template: Template) -> str:
 
 
 def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
-    """Return the IP address of each host that the daemon knows, unless the request needs no such proposal."""
+    """Return the IP address of each host that the daemon knows.
+
+    The result is empty if the request needs neither host names nor addresses from the cluster.
+    """
     from vswitchctl.cli.common.client import Client
 
     needs_addresses = request.template is Template.OVERLAY and not all(request.hosts.values())
@@ -164,7 +167,10 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
 
 
 def _ip_of(endpoint: str) -> str:
-    """Return the IP address in a host's ADDRESS:PORT, or an empty text if the host has a DNS name there."""
+    """Return the IP address in a host's ADDRESS:PORT.
+
+    The result is empty if ADDRESS is a DNS name, a loopback address or the unspecified address.
+    """
     with suppress(ValueError):
         address = ip_address(urlsplit(f"//{endpoint}").hostname or "")
         if not address.is_loopback and not address.is_unspecified:

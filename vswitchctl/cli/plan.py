@@ -74,9 +74,10 @@ def declared_part(view: PlanView) -> DeclaredPlan | None:
 
 
 def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
-    """Print a plan on standard output or error. Rich is loaded only for a terminal or a table.
+    """Print a plan on standard output, or on standard error if `err` is true.
 
-    `document` is what `plan_file` returned, if the plan is that of a file.
+    The Rich library is imported only if the output goes to a terminal or contains a table. If the plan was
+    made from a file, `document` is the result of `plan_file`.
     """
     has_table = view.changes and (verbose or declared_part(view) is None)
     if has_table or not is_plain(sys.stderr if err else sys.stdout):

@@ -10,14 +10,17 @@ if TYPE_CHECKING:
     from vswitchctl.model.views import PlanView
 
 _VALIDATION_WARNING: Final = re.compile(r"(?:[^: ]+: )?topology: warning: (?P<text>.*)", re.DOTALL)
-"""Each host validates the topology again, without knowing the file. Its name may precede the warning."""
+"""Matches a validation warning from a host. The warning may begin with the host's name.
+
+Each host validates the topology again, but does not know the file.
+"""
 
 
 def new_warnings(view: PlanView, document: object = None) -> list[str]:
-    """Return the warnings of a plan, with each warning of the validation at most once.
+    """Return the warnings of a plan, and include each validation warning at most once.
 
-    `document` is what `plan_file` returned. That function has already printed the warnings of the file with
-    their lines, so they are left out.
+    `document` is the result of `plan_file`. That function has already printed the file's warnings with their
+    line numbers, so the result omits those warnings.
     """
     matches = [_VALIDATION_WARNING.fullmatch(warning) for warning in view.warnings]
     printed = _printed_warnings(view, document) if any(matches) else ()
@@ -39,6 +42,10 @@ def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
 
 
 def _is_among(text: str, printed: Sequence[str]) -> bool:
-    """Compare the warnings without their paths, because a short file has other paths than its topology."""
+    """Return whether a warning has already been printed.
+
+    The comparison ignores the path in the warning, because short forms give a file different paths than its
+    expanded topology.
+    """
     message = text.partition(": ")[2] or text
     return any(warning.endswith(message) for warning in printed)

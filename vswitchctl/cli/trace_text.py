@@ -56,7 +56,7 @@ def print_flows(view: TraceView) -> None:
 
 
 def _print_way(title: str, way: Way) -> None:
-    """Print the flows of one direction. Flows that only pass every packet on are left out."""
+    """Print the flows of one direction. Omit flows that merely pass every packet to the next table."""
     print_lines(("", f"{title}: {way.packet}"))
     print_table(
         COLUMNS,

@@ -109,7 +109,8 @@ def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyV
 
     topology = client.topology(view.topology).document
     implied = Implied(topology)
-    # VMs take no part in probes, and only the daemon knows which VM has a name of the form NETWORK/DOMAIN.
+    # Skip names of the form NETWORK/DOMAIN. VMs take no part in probes, and only the daemon can resolve such
+    # a name.
     sources, targets = (
         [] if parse_reference(text or "") else ends_of(implied, text) for text in (request.source, request.to)
     )

@@ -11,7 +11,8 @@ from vswitchctl.model.health import Health, HealthView, host_cause
 def silent_host(host: str, error: VswitchctlError) -> HealthView:
     """Return the health of a host whose daemon did not reply to a request for its health."""
     view = partial(HealthView, host=host, kind="host", name=host)
-    if isinstance(error, NotFound):  # The daemon replied, but does not have the route.
+    # NotFound means that the daemon replied, but its API does not have the route for health requests.
+    if isinstance(error, NotFound):
         return view(
             health=Health.UNCHECKED,
             reason=f"host {host} runs an older release of vswitchctl, which does not report its health",

@@ -46,7 +46,8 @@ def _members(topology: Topology, network: str) -> list[tuple[str, Interface]]:
 
 def _shared(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
     """(end, address) where one end declares the address and another one is allowed it."""
-    users = defaultdict[Range, set[str]](set)  # All NICs of a port group have the same ranges.
+    # Group the endpoints by address range, because all NICs of a port group have the same ranges.
+    users = defaultdict[Range, set[str]](set)
     for end, interface in members:
         for pair in interface.allowed:
             if pair.ip:

@@ -113,7 +113,7 @@ def _declared(topology: Topology, network: str) -> frozenset[AnyAddress]:
 
 
 def _allowed(topology: Topology, network: str) -> frozenset[AnyAddress]:
-    """Single addresses that interfaces or port groups of the network are allowed."""
+    """Return the single addresses that the network's interfaces and port groups list under `allowed`."""
     return frozenset(
         allowed.network_address
         for name, allowed in allowed_addresses(topology)

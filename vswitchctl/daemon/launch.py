@@ -41,8 +41,11 @@ LOOK_SECONDS = 0.1
 """Interval of checks of a daemon that starts or ends."""
 
 Report = Callable[[str], None]
-"""Receives text. A `report` receives the label of each step when the step begins. The labels are released in
-the JSON output, so they do not change. A `tell` receives a sentence for each thing that was done."""
+"""A callback that receives progress text.
+
+A `report` callback receives the label of each step when the step begins. The labels are part of the released
+JSON output, so they must not change. A `tell` callback receives a sentence for each completed action.
+"""
 
 OVS_PROCESSES = ("ovsdb-server", "ovs-vswitchd")
 
@@ -51,7 +54,7 @@ SYSTEM = "unix:/run/openvswitch/db.sock"
 
 
 def _ignore(_: str) -> None:
-    """Discard a sentence that the caller does not need."""
+    """Discard a progress message that the caller does not need."""
 
 
 def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:

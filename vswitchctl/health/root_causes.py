@@ -21,13 +21,13 @@ def by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
 
 
 def without_consequences(faults: Sequence[HealthView]) -> list[HealthView]:
-    """Return the faults whose cause is not explained by another cause, in their original order."""
+    """Return the faults in their original order, but omit those that are consequences of another cause."""
     roots = root_causes(by_cause(faults))
     return [fault for fault in faults if roots[fault.cause] == fault.cause]
 
 
 def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map each cause to the cause at the end of its chain of explanations, which may be the cause itself."""
+    """Map each cause to its root cause. A cause that no other cause explains is its own root cause."""
     explanations = _explanations(faults_by_cause)
     roots = {}
     for cause in faults_by_cause:

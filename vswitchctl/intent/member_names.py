@@ -1,7 +1,8 @@
-"""Order the domains that have the same name in a network, so that NETWORK/DOMAIN stays with the first.
+"""Rank the domains that have the same name in a network. NETWORK/DOMAIN matches the first domain.
 
-The order is stored in `Member.name_rank`, so all hosts agree on it and it survives a restart. It depends
-neither on clocks nor on the age of a VM: a domain that is renamed comes after the domains that have the name.
+The order is stored in `Member.name_rank`, so all hosts agree on the order and it survives a restart. The
+order depends neither on clocks nor on the age of a VM. A renamed domain ranks after the domains that already
+have its new name.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Final
 from vswitchctl.model.members import JoiningNic, Member
 
 MAX_NAME_RANK: Final = 1 << 62
-"""The limit for a rank that follows from another host's row, which may hold any 64-bit integer."""
+"""The limit for a rank that is computed from another host's row, which may hold any 64-bit integer."""
 
 
 def _name_of(nic: JoiningNic) -> tuple[str, str]:
@@ -43,7 +44,7 @@ class NameRanks:
                 self._ranks[name].setdefault(row.domain, row.name_rank)
 
     def rank(self, nic: JoiningNic) -> int:
-        """Return the rank of a NIC's domain, which keeps its position for as long as it has the name."""
+        """Return the rank of a NIC's domain. A domain keeps its position in the order until it is renamed."""
         ranks = self._ranks[_name_of(nic)]
         others = [rank for domain, rank in ranks.items() if domain != nic.domain]
         own = ranks.get(nic.domain)

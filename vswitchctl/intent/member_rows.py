@@ -53,7 +53,10 @@ MAX_SINCE = 1 << 62
 
 
 def unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
-    """Guards that fail a transaction where a member of a topology came, went, or changed address or name."""
+    """Yield a guard that fails the transaction if the members of a topology have changed.
+
+    The guard detects a member that joined or left, and a member whose address or name changed.
+    """
     columns = ["mac", "ip", "name", "exact_name"]
     rows = [{name: getattr(row, name) for name in columns} for row in members(tables).get(topology, ())]
     yield {

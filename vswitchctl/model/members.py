@@ -24,9 +24,9 @@ changed by libvirt 9.7 and later alone (virNetworkSetMetadata)."""
 class JoiningNic(NamedTuple):
     """A NIC of a domain on this host that names a network of a topology.
 
-    portgroup: '' for the default one. domain: the domain's UUID; name: its name. problem: why it is refused,
-    where this host alone knows that; '' for nothing. exact_name: the domain's name in libvirt, if `node_name`
-    had to change it.
+    `portgroup` is empty for the default port group. `domain` is the domain's UUID, and `name` is the domain's
+    name. `problem` says why the NIC is refused if only this host knows the reason, and is otherwise empty.
+    `exact_name` is the domain's name in libvirt, if `node_name` had to change that name.
     """
 
     topology: str
@@ -40,14 +40,19 @@ class JoiningNic(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A host's report of such a NIC, with what was chosen for it, once.
+    """A host's report of a `JoiningNic`, with the values that were allocated once for the NIC.
 
-    ip: its addresses, '10.1.0.7/24', apart by spaces. zone, meter: numbers that no declared interface has.
-    since: the higher, the later it joined. Of two with one MAC address or name, the first has it; of several
-    hosts with the domain, as after its migration, the first one's report counts. A host can forge this value,
-    so `intent/member_claims.py` corrects the order when the rows are read.
-    name_rank: the position of the domain among the domains that have its name in the network. The domain with
-    the lowest rank has had the name longest, and the reference NETWORK/DOMAIN matches that domain.
+    `ip` contains the NIC's addresses, such as '10.1.0.7/24', separated by spaces. `zone` and `meter` are
+    numbers that no declared interface uses.
+
+    `since` is higher for a NIC that joined later. If two members have the same MAC address or name, the first
+    member keeps it. If several hosts have the domain, for example after a migration, the report of the first
+    host counts. A host can forge `since`, so `intent/member_claims.py` corrects the order when the rows are
+    read.
+
+    `name_rank` is the position of the domain among the domains that have the same name in the network. The
+    domain with the lowest rank has had the name longest, and the reference NETWORK/DOMAIN matches that
+    domain.
     """
 
     host: str
@@ -76,7 +81,10 @@ class Member(NamedTuple):
 
 
 def effective(members: Iterable[Member]) -> list[Member]:
-    """One report on each NIC: the first, while several hosts have its domain. In a stable order."""
+    """Return one report for each NIC, in a stable order.
+
+    If several hosts report the same NIC of a domain, the function returns the earliest report.
+    """
     first: dict[tuple[str, str], Member] = {}
     for member in sorted(members, key=lambda one: (one.since, one.host, one.domain, one.mac)):
         first.setdefault((member.domain, member.mac), member)

@@ -104,7 +104,7 @@ def _knows_macs(topology: Topology, acls: Acls) -> bool:
 
 
 class Revoked(Worker, Watcher):
-    """Checks connections after each pass that brought another generation or other members. Thread-safe."""
+    """Checks connections after each pass that changed a topology's generation or members. Thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: Loop, appctl: Unixctl) -> None:
         super().__init__("connections that are allowed no more", self._look)
@@ -177,7 +177,7 @@ def _has_joining_peers(topology: Topology) -> bool:
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
-    """Return the generation and the members of each topology that is as declared."""
+    """Return the generation and the members of each topology that the pass has verified."""
     return {
         name: (one.generation, one.members)
         for name, one in last.outcomes.items()

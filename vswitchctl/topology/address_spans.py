@@ -84,7 +84,7 @@ class AddressSequence:
         self.size = self._starts[-1]
 
     def without(self, holes: Iterable[Span]) -> AddressSequence:
-        """Return the sequence without the addresses in the holes."""
+        """Return the sequence without the addresses in the ranges `holes`."""
         return AddressSequence(without(self._spans, holes), self._skipped)
 
     def _skipped_in(self, span: Span) -> range:

@@ -148,7 +148,8 @@ class Wires:
 
     def members(self, network: str) -> Mapping[Hop, str]:
         """(switch, LAN) -> the uplink that joins the two in a network; of several the first that works."""
-        if network not in self._members:  # The checks ask once for each uplink of the network.
+        # Cache the result, because the checks call this method once for each uplink of the network.
+        if network not in self._members:
             self._members[network] = self._find_members(network)
         return self._members[network]
 

@@ -96,9 +96,10 @@ def forward_address(router: Router, forward: Forward) -> int | None:
 
 
 def inner_ends(topology: Topology, router: Router, text: str) -> tuple[str, ...]:
-    """The interfaces that 'node' or 'node:interface' names, in networks of the router.
+    """Return the interfaces that 'node', 'node:interface' or NETWORK/DOMAIN names.
 
-    NETWORK/DOMAIN names only the first NIC of its VM, so a NIC that is added later changes nothing.
+    For a node, the result contains only the interfaces in the router's networks. NETWORK/DOMAIN names only
+    the first NIC of its VM, so a NIC that is added later does not change the result.
     """
     if parse_reference(text) is not None:
         return named_ends(topology, text)[:1]
@@ -156,7 +157,7 @@ def inner_address(topology: Topology, end: str) -> int | None:
 
 
 def target(topology: Topology, router: Router, text: str) -> Target | None:
-    """What a text in `forwards` stands for; None where that is not one address."""
+    """Return the target that a text in `forwards` names, or None if it does not name exactly one address."""
     return _target_at(topology, router, *split_port(topology, text))
 
 

@@ -28,7 +28,7 @@ class Placing:
         self._uplinks = _made_uplinks(shape.topology, nodes) if shape.topology else {}
 
     def place(self, path: Path) -> Place:
-        """Return the line of a path of the topology."""
+        """Return the file and the line that declare the part of the topology at `path`."""
         return place_of(self._expansion.data, self._in_long_form(path), self._file)
 
     def findings(self, issues: Iterable[Issue]) -> Iterator[Finding]:
@@ -53,7 +53,10 @@ class Placing:
             )
 
     def _remedy(self, issue: Issue) -> str:
-        """Return the issue's remedy. A host in a list of names cannot get a key until it is in a mapping."""
+        """Return the issue's remedy, adapted to a file that writes `hosts` as a list of names.
+
+        A host in such a list cannot have a key such as `address`, so the user must first write a mapping.
+        """
         is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
         if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:
             return f"write the hosts as a mapping: 'hosts: {{{issue.path[1]}: {{address: 192.0.2.1}}, ...}}'"

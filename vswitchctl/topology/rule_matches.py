@@ -189,7 +189,7 @@ class PeerAddresses:
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-        """Return the symbol of VMs that join by name, together with each subnet of their network."""
+        """Pair the symbol that represents VMs which join by name with each subnet of the VMs' network."""
         subnets = self._topology.networks[name.partition("/")[0]].subnets
         return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]
 

@@ -85,7 +85,8 @@ def _length(value: Any) -> int:
 def _without_nulls(data: MarkedDict) -> MarkedDict:
     """Return the data without its empty sections, such as 'tenants:' with nothing after the colon.
 
-    A single link becomes a list of it. Sections that begin with 'x-' are left out.
+    If `links` contains a single link instead of a list, the function wraps the link in a list. Sections whose
+    names begin with 'x-' are left out.
     """
     clean = MarkedDict(data.place)
     for key, value in data.items():

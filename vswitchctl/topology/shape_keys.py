@@ -94,7 +94,10 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
 
 
 def keys_at(loc: Path) -> tuple[str, ...] | None:
-    """Return the keys of the mapping at pydantic's location, or None if the mapping has names instead."""
+    """Return the valid keys of the mapping at a pydantic error location.
+
+    The result is None if the keys of that mapping are names that the user chooses.
+    """
     model = _model_at(loc)
     return None if model is None else (*model.model_fields, *short_keys(model))
 

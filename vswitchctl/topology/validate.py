@@ -69,7 +69,10 @@ def assemble(source: Source) -> Document:
 
 
 def _with_new(source: Source, findings: Iterable[Finding]) -> list[Finding]:
-    """Return the reader's findings, followed by the given findings about other places."""
+    """Return the errors and warnings from reading the file, followed by `findings`.
+
+    An entry of `findings` is omitted if the reader has already reported the same line and path.
+    """
     reported = {(finding.line, finding.path) for finding in source.findings}
     return source.findings + [finding for finding in findings if (finding.line, finding.path) not in reported]
 

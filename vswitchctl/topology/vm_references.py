@@ -60,7 +60,10 @@ class VmReference:
 
 
 def parse_reference(text: str) -> VmName | None:
-    """Return the parts of a reference, or None if the text is no reference. No node has '/' in its name."""
+    """Return the parts of a reference, or None if the text is not a reference.
+
+    A reference cannot be confused with a node, because a node's name never contains '/'.
+    """
     match = _REFERENCE.fullmatch(text) if "/" in text else None
     return match and VmName(match["network"], match["domain"], (match["mac"] or "").lower())
 
@@ -166,7 +169,10 @@ def peer_ends(topology: Topology, peer: Peer) -> tuple[str, ...]:
 
 
 def peer_members(topology: Topology, peer: Peer) -> tuple[str, ...]:
-    """Return the endpoints and references of a peer as the file has them, also those in the peer's group."""
+    """Return the endpoints and references that a peer names directly or through its group.
+
+    The function returns the names as they are written in the file.
+    """
     if peer.interface is not None:
         return (peer.interface,)
     group = topology.groups.get(peer.group or "")

@@ -63,7 +63,8 @@ def look_up(
         return ConntrackLookup(zone, given.state, mark, known=False)
     if entry is None:
         return ConntrackLookup(zone, UNTRACKED if given.error else NEW, 0, known=False)
-    if given.error:  # An error goes to the sender of the packet that it is about.
+    # An ICMP error is sent to the sender of the packet that caused the error.
+    if given.error:
         state = RELATED_REPLY if connection[2] == opener[1] else RELATED
     else:
         state = REPLY if connection[1] != opener[1] else ESTABLISHED

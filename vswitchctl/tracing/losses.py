@@ -98,7 +98,10 @@ class Losses:
             yield Loss(fault, step, self._port_words(bridge, port, name))
 
     def _port_words(self, bridge: str, port: int, device: str) -> str:
-        """Name a port by what is behind it, because most device names are generated. An uplink's is not."""
+        """Describe a port by what is connected to it, because most device names are generated.
+
+        The device name of an uplink is not generated, so the description of an uplink uses that name.
+        """
         names = self._hosts.names
         if (bridge, port) in names.tunnels:
             return f"in the tunnel between {bridge} and {names.tunnels[bridge, port]}"

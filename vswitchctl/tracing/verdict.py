@@ -326,7 +326,7 @@ def _mirror_sentence(port: str, bridge: str) -> str:
 
 
 def end_words(end: str) -> str:
-    """Return the name of an endpoint, or a description if it is the service of a network."""
+    """Return the name of an endpoint, or a description if the endpoint is a network's service."""
     network, is_service, _ = end.partition("::")
     return f"the DHCP and DNS service of network {network}" if is_service else end
 

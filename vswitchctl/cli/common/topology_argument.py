@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 FILE_SUFFIXES: Final = (".yaml", ".yml", ".json", ".graphml", ".py")
 
 NAME_LINE: Final = re.compile(r"""^name:[ \t]+(["']?)([\w.-]+)\1[ \t]*(?:[ \t]#.*)?\r?$""", re.MULTILINE)
-"""The top-level key `name` in a YAML file that the parser refuses."""
+"""Matches the top-level key `name` in a YAML file that cannot be parsed."""
 
 
 def may_be_file(text: str) -> bool:
@@ -28,9 +28,10 @@ def may_be_file(text: str) -> bool:
 def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
     """Return the name of the topology that `text` stands for.
 
-    The name of an applied topology overrides a file of that name. Text that cannot be a file is returned
-    without a request. Set `destroyed` to accept a destroyed topology that still has a history. The function
-    raises NotFound if the file is missing, or if its topology is not applied.
+    If `text` names both an applied topology and a file, the function selects the topology. If `text` cannot
+    be a file, the function returns it without asking the daemon. Set `destroyed` to accept a destroyed
+    topology that still has a history. The function raises NotFound if the file is missing, or if the file's
+    topology is not applied.
     """
     if not may_be_file(text):
         return text

@@ -15,10 +15,13 @@ from vswitchctl.cli.parsing.options import command_arguments, take_leading_json
 from vswitchctl.errors import NotFound, UserError
 
 LEADING_JSON: Final = "vswitchctl.leading_json"
-"""The key in the context's `meta` that is set if `--json` was typed before the name of the command."""
+"""The key in `ctx.meta` that records that the user typed `--json` before the name of the command."""
 
 NAME_IS_TOPOLOGY: Final = ("destroy", "verify", "confirm", "history", "rollback")
-"""The commands whose parameter `name` is a topology. A parameter called `topology` always is one."""
+"""The commands in which the parameter `name` names a topology.
+
+A parameter called `topology` names a topology in every command.
+"""
 
 ACCEPT_DESTROYED: Final = ("history", "rollback", "events", "migrations")
 
@@ -37,7 +40,11 @@ def write_examples(ctx: Any, formatter: Any) -> None:
 
 
 class Command(TyperCommand):
-    """A command that accepts `-o json`, a file for a topology's name, and `list` for "all objects"."""
+    """A command that accepts alternative spellings of its arguments.
+
+    The command accepts `-o json` for `--json`, a topology's file in place of the topology's name, and the
+    word `list` to select all objects.
+    """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -54,7 +61,8 @@ class Command(TyperCommand):
         try:
             args = command_arguments(self, args)
         except UserError:
-            if not ctx.resilient_parsing:  # Shell completion reads incomplete command lines.
+            # Ignore the error during shell completion, because the command line is still incomplete.
+            if not ctx.resilient_parsing:
                 raise
         return super().parse_args(ctx, args)
 
@@ -74,7 +82,8 @@ class Command(TyperCommand):
         except NotFound:
             if not may_mean_all:
                 raise
-        ctx.params[selector] = None  # No object has the name `list`, so the word is the verb.
+        # No object has a name such as `list`, so treat the word as a verb and list all objects.
+        ctx.params[selector] = None
         return super().invoke(ctx)
 
     def _resolve_topologies(self, ctx: Any, skip: str | None) -> None:

@@ -1,7 +1,7 @@
 """Translate the commands that users know from kubectl, Incus and Terraform.
 
-A guess that only reads is rewritten to the right command. A guess that would change something never runs:
-it is refused with the name of the right command.
+A guess is a command that vswitchctl does not have, but that a user may try. A read-only guess is rewritten to
+the right command. A guess that would change something never runs. Its error message names the right command.
 """
 
 from __future__ import annotations

@@ -116,7 +116,7 @@ def command_arguments(command: Any, arguments: Sequence[str]) -> list[str]:
 
 
 def take_leading_json(group: Any, arguments: Sequence[str]) -> tuple[list[str], bool]:
-    """Remove the spellings of `--json` that precede a subcommand, and return whether there was one."""
+    """Remove `--json`, in any spelling, from before a subcommand. Return whether the option was present."""
     options = declared_options(group)
     kept: list[str] = []
     position, wants_json = 0, False

@@ -19,7 +19,10 @@ EXAMPLE_SUBNETS: Final = tuple(map(IPv4Network, ("198.51.100.0/24", "203.0.113.0
 """RFC 5737 reserves these subnets for documentation."""
 
 MIN_ROUTE_PREFIX: Final = 8
-"""A shorter route, such as the 0.0.0.0/1 of a VPN, acts as a default route and reserves no addresses."""
+"""A route with a shorter prefix, such as a VPN's 0.0.0.0/1, counts as a default route.
+
+Such a route reserves no addresses.
+"""
 
 TOP_ADDRESSES: Final = 5
 """The number of addresses at the top of a subnet that are not proposed, because routers often have them."""
@@ -82,7 +85,8 @@ def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) 
     candidates = chain(
         (IPv4Network(f"10.{number}.0.0/24") for number in range(1, 256)),
         *(private.subnets(new_prefix=24) for private in PRIVATE_RANGES[1:]),
-        IPv4Network("100.64.0.0/16").subnets(new_prefix=24),  # RFC 6598, if a VPN routes all private ranges
+        # Fall back to the shared address space (RFC 6598) if a VPN routes all private ranges.
+        IPv4Network("100.64.0.0/16").subnets(new_prefix=24),
     )
     subnets = list(islice(_unused(candidates, [*taken, *_host_subnets(host)]), count))
     if len(subnets) < count:
@@ -131,14 +135,21 @@ def _router_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
 
 
 def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
-    """Return the host's router in the subnet. The host itself routes for a bridge such as virbr0."""
+    """Return the address of the router that the host uses in the subnet.
+
+    If there is no such router and the subnet is on a Linux bridge such as virbr0, the host itself is the
+    router.
+    """
     bridges = (interface for interface in host.interfaces if interface.kind == "bridge")
     own_addresses = (address.ip for bridge in bridges for address in bridge.addresses if address.ip in subnet)
     return _router_in(subnet, host) or next(own_addresses, None)
 
 
 def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork) -> IPv4Address | None:
-    """Return a high address that the host has not seen. A public address is never guessed."""
+    """Return an address near the end of the subnet that the host has not seen in use.
+
+    The function returns None for a public subnet.
+    """
     if not any(map(subnet.subnet_of, (*PRIVATE_RANGES, *EXAMPLE_SUBNETS))):
         return None
     used = {next_hop, *host.neighbours, *(address.ip for address in host.addresses)}

@@ -62,5 +62,5 @@ def write_schema(file: Path, *, force: bool) -> str:
 
 
 def shell_word(file: Path) -> str:
-    """Return a path as one shell word that no command takes for an option."""
+    """Return a path as one shell word that a command cannot mistake for an option."""
     return shlex.quote(f"./{file}" if str(file).startswith("-") else str(file))

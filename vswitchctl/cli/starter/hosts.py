@@ -17,7 +17,10 @@ EXAMPLE_HOSTS: Final = ("example-1", "example-2", "example-3")
 
 @dataclass(frozen=True, slots=True)
 class SiteHosts:
-    """The tunnel address of each host, which is empty without an overlay, and what the user must check."""
+    """The tunnel address of each host, and the points that the user must check.
+
+    The addresses are empty if the site has no overlay.
+    """
 
     addresses: Mapping[str, str]
     check: str = ""
@@ -61,7 +64,10 @@ def choose_hosts(
 
 
 def _own_address(request: Request, host: HostNetwork) -> str:
-    """Return the host's address on the underlay device, which by default has the default route."""
+    """Return the host's address on the underlay device.
+
+    If the request names no underlay device, the function uses the device of the default route.
+    """
     devices = [request.underlay] if request.underlay else [route.device for route in host.default_routes]
     interfaces = filter(None, map(host.interface, devices))
     return next((str(address) for interface in interfaces for address in interface.addresses), "")

@@ -86,7 +86,8 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
 def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
     if request.outside_address is not None or request.next_hop is not None:
         return choose_outside(request, host, "")
-    if request.template is Template.TRUNK:  # The host's untagged subnet says nothing about a VLAN.
+    # The host's untagged subnet does not reveal the subnet of a VLAN, so use example addresses.
+    if request.template is Template.TRUNK:
         return example_outside(host)
     if uplink.lan_device:
         return choose_outside(request, host, uplink.lan_device)
@@ -113,7 +114,7 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
 
 
 def _bridge_name(topology: str, host: HostNetwork) -> str:
-    """Return a name that fits a device and that no NIC or Linux bridge of the host has."""
+    """Return a bridge name that is short enough for a device, and that no NIC or Linux bridge uses."""
     # The device of an Open vSwitch bridge does not count, because an earlier apply may have created it.
     used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
     name = f"br-{topology}"

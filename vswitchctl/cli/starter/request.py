@@ -71,13 +71,16 @@ def is_name(text: str) -> bool:
 
 
 def is_device_name(text: str) -> bool:
-    """Check whether a text is printable and Linux accepts it (dev_valid_name in net/core/dev.c)."""
+    """Check whether a text is a printable device name that Linux accepts.
+
+    The rules for the name come from dev_valid_name in net/core/dev.c.
+    """
     allowed = text.isprintable() and text not in (".", "..") and not re.search(r"[\s/:]", text)
     return allowed and 0 < len(text.encode()) <= IFNAME_MAX
 
 
 def parse_hosts(values: Sequence[str]) -> dict[str, str]:
-    """Parse the values of --hosts, each of which is a list of NAME or NAME=ADDRESS with commas."""
+    """Parse the values of --hosts. Each value is a comma-separated list of NAME or NAME=ADDRESS."""
     hosts: dict[str, str] = {}
     for entry in (entry.strip() for value in values for entry in value.split(",")):
         name, equals, address = entry.partition("=")

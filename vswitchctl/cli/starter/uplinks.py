@@ -41,7 +41,8 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
         return _requested(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
-    # A veth pair in a Linux bridge was made for this purpose. Otherwise a bond or a NIC is more likely.
+    # Prefer a veth device whose peer is in a Linux bridge, because such a pair was created as an uplink. Any
+    # other veth device is less likely to be the uplink than a bond or a NIC.
     free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
         return _choice(free[0], request.template, host, proposed=True)

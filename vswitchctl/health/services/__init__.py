@@ -1,4 +1,4 @@
-"""Observe libvirt, DHCP services, address ranges and the interfaces and names of VMs."""
+"""Observe libvirt, DHCP services, address ranges, VM interfaces and VM names."""
 
 from __future__ import annotations
 

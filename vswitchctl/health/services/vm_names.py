@@ -1,6 +1,7 @@
-"""Observe whether each name of the form `NETWORK/DOMAIN` in a topology stands for exactly one VM.
+"""Observe whether each name of the form `NETWORK/DOMAIN` in a topology matches exactly one VM.
 
-Every host knows all VMs of a topology. To count each name once, only the host that it concerns reports it.
+Every host knows all VMs of a topology. Only the host that a name concerns reports that name, so that the name
+is counted once.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from vswitchctl.topology.vm_references import VmReference, vm_references
 
 
 class NameObserver:
-    """Derives the health of the names from the topologies alone."""
+    """Derives the health of `NETWORK/DOMAIN` names. The stored topologies are its only input."""
 
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, host: list(judge_names(stored, host)))
@@ -28,9 +29,10 @@ class NameObserver:
 
 
 def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
-    """Yield the health of the names that `host` reports.
+    """Yield the health of the `NETWORK/DOMAIN` names that `host` is responsible for reporting.
 
-    The host of a later domain reports a clash, because the first domain's host may have failed.
+    If two domains have the same name, the host of the later domain reports the clash, because the host of the
+    first domain may have failed.
     """
     topology = stored.topology.name
     for reference in vm_references(stored.declared, stored.members):

@@ -20,7 +20,7 @@ from vswitchctl.topology.vm_references import (
 )
 
 MIN_SIMILARITY: Final = 0.7
-"""The similarity from which a domain's name is suggested. 'wbe1' and 'web1' have a similarity of 0.75."""
+"""The minimum similarity for suggesting a domain's name. 'wbe1' and 'web1' have a similarity of 0.75."""
 
 MAX_SUGGESTIONS: Final = 50
 """Only this many names get a suggestion, because each name is compared with all VMs."""

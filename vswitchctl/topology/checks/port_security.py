@@ -79,7 +79,7 @@ def allowed_pairs(subject: Subject) -> Iterator[Issue]:
 
 
 def _group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -> Iterator[Issue]:
-    """Check `allowed` of a port group by the rules for an interface."""
+    """Check a port group's `allowed` entries with the same rules as an interface's entries."""
     if group.allowed and not group.port_security:
         yield Issue(path, _WITHOUT_SECURITY, "remove one of the two", "warning")
     for number, pair in enumerate(group.allowed):

@@ -168,7 +168,10 @@ class Subject:
 
     @cached_property
     def allowed(self) -> Mapping[tuple[str, AnyAddress], Sequence[str]]:
-        """(network, address) -> the endpoints and port groups that are `allowed` this single address."""
+        """Map (network, address) to the endpoints and port groups that list the address under `allowed`.
+
+        The mapping contains only single addresses, not subnets.
+        """
         users = [(one.end, one.interface.network, one.interface.allowed) for one in self.interfaces]
         for name, network in self.topology.networks.items():
             users += [

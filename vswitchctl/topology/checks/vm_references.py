@@ -15,7 +15,7 @@ MAX_DOMAIN_NAME = 255
 
 
 def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Issue]:
-    """Check that a VM can join the reference's network, and that a domain can have the reference's name."""
+    """Check that VMs can join the reference's network, and that its DOMAIN part is a valid domain name."""
     text, domain = f"{name.network}/{name.domain_name}", name.domain_name
     if re.fullmatch(r"[0-9A-Fa-f.:]*[.:][0-9A-Fa-f]*/\d+", text) and not subject.network(name.network):
         remedy = "write an endpoint or NETWORK/DOMAIN; a subnet belongs in 'addresses' or 'cidr'"
@@ -30,7 +30,7 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
 
 
 def stray_port(name: VmName, path: Path) -> Iterator[Issue]:
-    """Warn of a reference that seems to end in a port, although only a port forward accepts a port."""
+    """Warn if a reference seems to end in a port number. Only a port forward accepts a port number."""
     domain, colon, port = name.domain_name.rpartition(":")
     if colon and port.isdecimal():
         message = f"{shown(name.domain_name)} is read as the name of a domain: only a port forward has a port"

@@ -1,7 +1,8 @@
-"""Expands the short forms of a topology file into the long form, which is the only form that the model has.
+"""Expands the short forms of a topology file into the long form. The model accepts only the long form.
 
-The expansion works on marked data before the shape check. It never changes its input, because YAML aliases
-share their data. Everything that it adds is marked with the line of the short form.
+The expansion runs before the shape check, on data that is marked with line numbers. The expansion never
+changes its input, because YAML aliases share their data. Everything that the expansion adds is marked with
+the line of the short form.
 """
 
 from __future__ import annotations

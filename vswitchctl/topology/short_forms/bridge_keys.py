@@ -36,7 +36,7 @@ Resolver = Callable[[BridgeKey], str | None]
 """Returns the bridge that a key names. Returns None after it has reported why there is no such bridge."""
 
 _Links = Mapping[str, Collection[str]]
-"""Maps an end to the ends that it is linked to."""
+"""Maps each link end to the opposite ends of its links."""
 
 
 def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:

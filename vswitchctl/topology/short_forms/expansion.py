@@ -31,7 +31,7 @@ def is_name(value: object) -> TypeGuard[str]:
 
 
 def copy_of(mapping: MarkedDict) -> MarkedDict:
-    """Return a shallow copy of a mapping, with its places."""
+    """Return a shallow copy of a mapping, including the file positions of the mapping and its keys."""
     copy = MarkedDict(mapping.place)
     copy.update(mapping)
     copy.places.update(mapping.places)
@@ -91,7 +91,7 @@ class Expansion:
                     yield second, first
 
     def add_link(self, first: str, second: str, origin: Origin) -> None:
-        """Add a link after the links of the file, so that those keep their numbers."""
+        """Append a link after the file's own links, so that the file's links keep their numbers."""
         links = self._own_links(origin.place)
         if links is not None:
             self.origins["links", len(links)] = origin.path

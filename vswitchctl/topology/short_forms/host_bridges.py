@@ -21,9 +21,9 @@ SPANNING_KINDS: Final = ("lan", "overlay")
 DEFAULT_PREFIX: Final = "br-"
 MAX_PREFIX_LENGTH: Final = 8
 MAX_HOST_LINKS: Final = 10_000
-"""Maximum number of links that the `hosts` keys of all nodes may stand for."""
+"""The maximum total number of links that the `hosts` keys of all nodes may expand to."""
 MAX_UPLINK_VLANS: Final = 250_000
-"""Maximum number of VLANs on all the uplinks that these links stand for."""
+"""The maximum total number of VLANs on the uplinks that the `hosts` keys expand to."""
 
 _HASH_LENGTH: Final = 6
 
@@ -175,7 +175,10 @@ def _describe(host: str) -> str:
 
 
 def _count_vlans(node: MarkedDict) -> int:
-    """Return the number of VLANs on each uplink to a LAN. Each further interface of a bond counts as one."""
+    """Return the number of VLANs on each uplink to a LAN.
+
+    Each interface of a bond, except for the first interface, counts as one more VLAN.
+    """
     trunk, interface = node.get("trunk"), node.get("interface")
     bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
     return bonded + (len(trunk) if isinstance(trunk, dict) else 0)

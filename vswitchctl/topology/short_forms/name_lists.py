@@ -43,9 +43,9 @@ def expand_name_lists(expansion: Expansion) -> None:
 
 
 def read_names(expansion: Expansion, value: MarkedList | str, origin: Origin) -> dict[str, Origin] | None:
-    """Return the names in a list with their origins, or None if an item is no text.
+    """Return the names in a list with their origins, or None if an item is not a string.
 
-    A single name stands for a list of that name.
+    A single name is treated as a list that contains only that name.
     """
     if isinstance(value, str):
         if "," not in value and len(value.split()) < 2:

@@ -8,13 +8,14 @@ from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion,
 from vswitchctl.topology.source import MarkedDict, mark
 
 _PLACEHOLDER: Final = "unnamed"
-"""The tenant of a file in which the name of the tenant is malformed. Such a file is never applied."""
+"""The tenant name that is used if the file's tenant name is malformed. Such a file is never applied."""
 
 
 def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
-    """Give the only tenant to each network, endpoint and router that names no tenant.
+    """Assign the file's only tenant to each network, endpoint and router that names no tenant.
 
-    If `partial` is true, the document's name is not the name of its topology, and cannot name a tenant.
+    If `partial` is true, the document's name is not the name of its topology, so the function does not create
+    a tenant with that name.
     """
     owned = [
         (section, name, entry)

@@ -15,7 +15,7 @@ Visit = list[int]
 
 
 def visits_up_to(walk: Walk, last: int) -> list[Visit]:
-    """Return the visits of the copy of the packet that reaches step `last`."""
+    """Return the steps of the packet copy that reaches step `last`, grouped by visit to a bridge."""
     visits: list[Visit] = []
     for number in _without_other_copies(walk, last):
         if not visits or walk.steps[number].table == CLASSIFY.id:
@@ -25,7 +25,10 @@ def visits_up_to(walk: Walk, last: int) -> list[Visit]:
 
 
 def _without_other_copies(walk: Walk, last: int) -> list[int]:
-    """Return the steps up to `last`. Open vSwitch lists all copies of a flood in one sequence."""
+    """Return the steps up to `last`, without the steps of other copies of the packet.
+
+    Open vSwitch lists the steps of all copies of a flooded packet in one sequence.
+    """
     branch: list[int] = []
     for number in walk.way_to(last):
         step = walk.steps[number]

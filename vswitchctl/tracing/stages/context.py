@@ -40,12 +40,12 @@ class Context:
         return self.decision.decided if is_dropped and self.decision.loss is None else None
 
     def names(self, step: int) -> Names:
-        """Return the names for the numbers of a step's bridge."""
+        """Return the mapping from numeric IDs to names for the bridge of a step."""
         bridge, names = self.walk.steps[step].bridge, self.hosts.names
         return names.of_bridge(bridge) if bridge in names.bridges else Names()
 
     def cause(self, step: int) -> tuple[Owner, int] | None:
-        """Return the entity and the rule for which the flow of a step exists."""
+        """Return the entity and the rule from which the flow of a step was compiled."""
         return self.judge.owner(self.walk.steps[step])
 
     def network(self, step: int) -> str:
@@ -53,7 +53,7 @@ class Context:
         return self.names(step).networks.get(self.walk.register(NETWORK, step), "")
 
     def receiver(self, step: int) -> str:
-        """Return what is behind the output port that the flows have chosen up to a step."""
+        """Return what is connected to the output port that the flows have chosen by the given step."""
         port = self.walk.steps[step].bridge, self.walk.register(OUT_PORT, step)
         return self.hosts.names.behind.get(port, "")
 

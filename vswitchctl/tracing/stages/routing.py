@@ -16,7 +16,8 @@ from vswitchctl.tracing.translation import Translation
 def router_stage(context: Context, steps: list[int]) -> Stage | None:
     """Return the stage for the steps of one routing decision. The first step is the lookup of the route."""
     walk, first = context.walk, steps[0]
-    if leads_to(walk.steps[first], NAT_IN):  # The NAT stage describes a packet for an outside address.
+    # If the packet is addressed to an outside address of the router, the NAT stage describes it instead.
+    if leads_to(walk.steps[first], NAT_IN):
         return None
     name = context.names(first).routers.get(walk.register(ROUTER, first), "")
     is_router = name in context.topology.routers

@@ -18,7 +18,10 @@ from vswitchctl.tracing.verdict import Destination, end_words
 
 
 def stages_of(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:
-    """Return the stages of a packet for `to`. `arrived` lists everything that a copy of it reaches."""
+    """Return the stages of a packet that is sent to `to`.
+
+    `arrived` lists everything that any copy of the packet reaches.
+    """
     decision, walk, source = context.decision, context.walk, context.source
     others = [end for end in arrived if end not in (source.end, source.via)]
     ends = others if goal.anything or decision.verdict == "elsewhere" else []
@@ -38,7 +41,7 @@ def stages_of(context: Context, to: str, goal: Destination, arrived: Sequence[st
     elif decision.verdict in ("delivered", "elsewhere", "answered"):
         end = ends[0] if ends else ""
         if context.topology.interface(end) and not any(stage.kind == "inbound-acl" for stage in stages):
-            # The copy of a flood for an endpoint without ACLs skips the ACL tables.
+            # A flooded packet skips the ACL tables on its way to an endpoint that has no ACLs.
             stages.append(context.stage("inbound-acl", walk.steps[last].bridge, f"no ACL on {end}"))
         stages += filter(None, _arrival_stages(context, last, to, end))
     elif not stages[-1].stops:
