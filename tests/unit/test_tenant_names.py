@@ -6,6 +6,7 @@ import pytest
 
 from vswitchctl.api.tenant_names import own_endpoint
 from vswitchctl.errors import NotFound
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.tenants import own
 
@@ -30,3 +31,31 @@ def test_a_tenant_names_its_vm(text: str) -> None:
 def test_a_tenant_cannot_name_another_vm(text: str) -> None:
     with pytest.raises(NotFound):
         own_endpoint(RED, text)
+
+
+def test_a_tenants_document_names_nothing_that_its_router_shares_with_other_tenants() -> None:
+    topology = load_text("""
+name: site
+tenants: [red, blue, site]
+networks:
+  web: {tenant: red, subnets: 10.1.0.0/24, gateway: 10.1.0.1, libvirt: true}
+  blue-net: {tenant: blue, subnets: 10.2.0.0/24, gateway: 10.2.0.1, libvirt: true}
+  site-wan: {tenant: site, subnets: 198.51.100.0/24, gateway: 198.51.100.2}
+routers:
+  edge:
+    tenant: red
+    networks: [web, blue-net]
+    connects: [red, blue]
+    outside: site-wan
+    routes: [{to: default, via: 198.51.100.1}]
+    nat: 198.51.100.10
+    floating: {198.51.100.11: web/web1, 198.51.100.12: blue-net/blue1}
+    forwards: [{port: 80, to: "blue-net/blue2:80"}]
+nodes:
+  br0: {kind: bridge}
+  wan: {kind: uplink, interface: wan0, network: site-wan, bridge: br0}
+""").require()
+    document = own(topology, "red").document.model_dump_json()
+    assert "web/web1" in document
+    assert "blue" not in document and "site-wan" not in document
+    assert Topology.model_validate_json(document).routers["edge"].nat == "198.51.100.10"

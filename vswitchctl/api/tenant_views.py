@@ -27,7 +27,7 @@ def own_route(view: RouteView, own: Own) -> RouteView | None:
 
 
 def own_translation(view: NatView, own: Own) -> NatView | None:
-    if view.target and not _is_own_target(view.target, own):
+    if view.target and not own.has_target(view.target):
         return None
     outside = view.outside if view.outside in own.document.networks else ""
     return view.model_copy(update={"outside": outside, "networks": own.of("networks", view.networks)})
@@ -45,15 +45,8 @@ def own_nat_fields(view: RouterView, own: Own) -> dict[str, object]:
     """Return the NAT fields of a router, without the networks and the targets of other tenants."""
     return {
         "outside": view.outside if view.outside in own.document.networks else "",
-        "floating": {address: text for address, text in view.floating.items() if _is_own_target(text, own)},
+        "floating": {address: text for address, text in view.floating.items() if own.has_target(text)},
         "forwards": tuple(
-            forward for forward in view.forwards if all(_is_own_target(text, own) for text in forward.to)
+            forward for forward in view.forwards if all(own.has_target(text) for text in forward.to)
         ),
     }
-
-
-def _is_own_target(text: str, own: Own) -> bool:
-    """Check a target of NAT, which begins with a node's name or with 'NETWORK/'."""
-    if "/" in text:
-        return text.partition("/")[0] in own.document.networks
-    return text.partition(":")[0] in own.document.nodes

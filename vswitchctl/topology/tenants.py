@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from functools import partial
 
 from vswitchctl.model.topology import (
     EndpointNode,
@@ -38,6 +39,10 @@ class Own:
         """The tenant's entities among these names of a section ('networks', 'acls', ...)."""
         return tuple(name for name in names if f"{kind}/{name}" in self.entities)
 
+    def has_target(self, text: str) -> bool:
+        """Return whether a target of NAT belongs to the tenant."""
+        return _is_target_in(text, self.document.networks, self.document.nodes)
+
 
 def own(topology: Topology, tenant: str) -> Own | None:
     """The part of a tenant; None where the topology has no such tenant."""
@@ -66,7 +71,7 @@ def own(topology: Topology, tenant: str) -> Own | None:
             "groups": {name: group for name, group in topology.groups.items() if name in groups},
             "acls": {name: rules for name, rules in topology.acls.items() if name in acls},
             "routers": {
-                name: _router(router, networks)
+                name: _router(router, networks, nodes)
                 for name, router in topology.routers.items()
                 if router.tenant == tenant
             },
@@ -113,9 +118,25 @@ def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
     }
 
 
-def _router(router: Router, networks: Collection[str]) -> Router:
-    kept = tuple(name for name in router.networks if name in networks)
-    return router.model_copy(update={"networks": kept, "connects": ()})
+def _router(router: Router, networks: Collection[str], nodes: Collection[str]) -> Router:
+    """Return the router without the networks and the NAT targets of other tenants."""
+    is_own = partial(_is_target_in, networks=networks, nodes=nodes)
+    return router.model_copy(
+        update={
+            "networks": tuple(name for name in router.networks if name in networks),
+            "connects": (),
+            "outside": router.outside if router.outside in networks else None,
+            "floating": {address: text for address, text in router.floating.items() if is_own(text)},
+            "forwards": tuple(forward for forward in router.forwards if all(map(is_own, forward.to))),
+        }
+    )
+
+
+def _is_target_in(text: str, networks: Collection[str], nodes: Collection[str]) -> bool:
+    """Check a target of NAT, which begins with a node's name or with 'NETWORK/'."""
+    if "/" in text:
+        return text.partition("/")[0] in networks
+    return text.partition(":")[0] in nodes
 
 
 def _entities(document: Topology, ends: dict[str, Interface]) -> Iterator[str]:
