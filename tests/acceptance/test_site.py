@@ -82,8 +82,9 @@ def let_libvirt_listen(site: Site) -> None:
 
 def write_a_first_file(site: Site) -> None:
     """Follow docs/start.md. The file is not applied, because the site has a file of its own."""
-    site.hv1.run("cd /root; vswitchctl init first.yaml; vswitchctl validate --strict first.yaml")
-    assert TRUNK_NIC in site.hv1.run("cat /root/first.yaml")
+    site.hv1.run(f"vswitchctl init /root/first.yaml --template trunk --interface {TRUNK_NIC}")
+    site.hv1.run("vswitchctl validate --strict /root/first.yaml")
+    assert "hosts: [hv1, hv2, hv3]" in site.hv1.run("cat /root/first.yaml")
 
 
 def apply_the_file(site: Site) -> None:

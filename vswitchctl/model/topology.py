@@ -183,9 +183,9 @@ class Tenant(Entity):
 class AllowedPair(Entity):
     """A source that an interface may use beside its own MAC with its own addresses."""
 
-    mac: Mac | None = Field(None, description="the interface's own where absent")
+    mac: Mac | None = Field(None, description="Default: the interface's own MAC address.")
     ip: AllowedAddresses | None = Field(
-        None, description="an address or a subnet; the interface's own addresses where absent"
+        None, description="An address or a subnet. Default: the interface's own addresses."
     )
 
 

@@ -94,7 +94,7 @@ class Stage(View):
     to_host: str = Field("", description="The host to which a link, a VLAN or a tunnel carries the packet.")
     entity: str = Field("", description="The entity that decides, as 'topology/kind/name'.")
     rule: int = Field(0, description="The number of the entity's deciding rule or route, or 0.")
-    source: str | None = Field(None, description="The 'file:line' of the rule, or else of the entity.")
+    source: str | None = Field(None, description="The 'file:line' of the rule. Default: the entity's line.")
     vlan: int | None = Field(None, description="The VLAN ID with which the packet is tagged.")
     vni: int | None = Field(None, description="The network identifier in a tunnel.")
     before: str = Field("", description="The address before NAT. It includes the port if the port changes.")

@@ -61,7 +61,7 @@ def install(directory: Path = VENDOR_DIRECTORY) -> None:
     except OSError as error:
         raise DownloadError(
             f"cannot write to {directory}: {error.strerror}",
-            "run the command as the user who installed vswitchctl",
+            "run the command as the user that installed vswitchctl",
         ) from error
 
 

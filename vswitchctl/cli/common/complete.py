@@ -55,7 +55,7 @@ def _migrations(http: httpx.Client) -> Iterator[Document]:
     yield from http.get("/migrations").raise_for_status().json()
 
 
-def _completing(
+def completing(
     names: Callable[[Document], Iterable[str]],
     documents: Callable[[httpx.Client], Iterable[Document]] = _documents,
 ) -> Completer:
@@ -100,16 +100,16 @@ def _ports(document: Document) -> Iterator[str]:
     )
 
 
-topologies = _completing(lambda document: [document["name"]])
-ends = _completing(_ends)
-ports = _completing(_ports)
-tenants = _completing(lambda document: document["tenants"])
-networks = _completing(lambda document: document["networks"])
-migrations = _completing(lambda migration: [migration["id"]], _migrations)
-hosts = _completing(lambda document: document["hosts"])
-acls = _completing(lambda document: document["acls"])
-policies = _completing(lambda document: [*document["acls"], *document["groups"]])
-bridges = _completing(
+topologies = completing(lambda document: [document["name"]])
+ends = completing(_ends)
+ports = completing(_ports)
+tenants = completing(lambda document: document["tenants"])
+networks = completing(lambda document: document["networks"])
+migrations = completing(lambda migration: [migration["id"]], _migrations)
+hosts = completing(lambda document: document["hosts"])
+acls = completing(lambda document: document["acls"])
+policies = completing(lambda document: [*document["acls"], *document["groups"]])
+bridges = completing(
     lambda document: [name for name, node in document["nodes"].items() if node["kind"] == "bridge"]
 )
 

@@ -12,7 +12,7 @@ from vswitchctl.cli.show.nouns import NOUNS, SPELLINGS
 
 
 def _section(name: str) -> complete.Completer:
-    return complete._completing(lambda document: document[name])
+    return complete.completing(lambda document: document[name])
 
 
 def _vms(document: complete.Document) -> Iterator[str]:
@@ -30,8 +30,8 @@ _COMPLETERS: Final[dict[str, complete.Completer]] = {
     "tenants": complete.tenants,
     "acls": complete.acls,
     "migrations": complete.migrations,
-    "vms": complete._completing(_vms),
-    "portgroups": complete._completing(_portgroups),
+    "vms": complete.completing(_vms),
+    "portgroups": complete.completing(_portgroups),
     **dict.fromkeys(("networks", "addresses", "leases"), complete.networks),
     **dict.fromkeys(("interfaces", "connections"), complete.ends),
     **dict.fromkeys(("bridges", "flows", "meters"), complete.bridges),

@@ -258,7 +258,7 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
             else next(iter(by_mac.values()), None)
         )
         if other is not None:
-            message = f"{shown(text)} has floating address {other} already"
+            message = f"{shown(text)} already has the floating IP {other}"
             remedy = "use 'forwards' for a second address, or name each NIC as NETWORK/DOMAIN:MAC"
             yield Issue(("routers", name, "floating", address), message, remedy)
         by_mac.setdefault(reference.mac, address)

@@ -89,7 +89,9 @@ def _group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -
             message = "changes nothing: in a network without subnets, a NIC may use any address with its MAC"
             yield Issue((*path, number, "ip"), message, "give the network its 'subnets'", "warning")
         elif owner := subject.macs.get((network, pair.mac or "")):
-            message = f"MAC address {pair.mac} is that of '{owner}' in this network: frames to it go there"
+            message = (
+                f"MAC address {pair.mac} belongs to '{owner}' in this network, which would get the frames"
+            )
             yield Issue((*path, number, "mac"), message, "choose another MAC address")
 
 
