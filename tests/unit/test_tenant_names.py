@@ -45,7 +45,7 @@ routers:
   edge:
     tenant: red
     networks: [web, blue-net]
-    connects: [red, blue]
+    connects: [blue]
     outside: site-wan
     routes: [{to: default, via: 198.51.100.1}]
     nat: 198.51.100.10
