@@ -393,7 +393,7 @@ def test_two_labs_and_nothing_left(lab: Lab, other: Lab) -> None:
     other.down()
     until(lambda: machine() == before, f"the machine is as it was: {before}, now {machine()}")
 
-    break_off(other, "hv1: Open vSwitch")
+    break_off(other, "hv1: Started the intent database")  # Open vSwitch starts next.
     other.up()  # goes on from there
     assert other.in_sync("hv1")
     every = run(sys.executable, "-m", "vswitchctl.cli.main", "lab", "status", "--json")

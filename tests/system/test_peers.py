@@ -203,7 +203,7 @@ def kept(hosts: Pair) -> Iterator[None]:
 
 def asks(host: Host) -> str:
     """What hv2 hears from hv1 now."""
-    return host.call("flows", "--host", "hv1", "--limit", "1").stderr
+    return host.call("flows", "--host", "hv1").stderr
 
 
 @pytest.mark.usefixtures("kept")
