@@ -191,7 +191,11 @@ def test_a_reference_matches_a_declared_vm() -> None:
         ("[web/web1]", "[web/web1, theirs/web1]", "make a group for each tenant"),
         ("11: web/web1", "11: theirs/web1", "which this router does not have"),
         ("11: web/web1", '11: "web/web1:80"', "warning: 'web1:80' is read as the name of a domain"),
-        ("11: web/web1", "11: web/web1, 198.51.100.12: web/web1", "already has the floating IP 198.51.100.11"),
+        (
+            "11: web/web1",
+            "11: web/web1, 198.51.100.12: web/web1",
+            "already has the floating IP 198.51.100.11",
+        ),
         ("11: web/web1", "11: db, 198.51.100.12: web/Db.example", "has floating address 198.51.100.11"),
         ('"web/web1:80"', '"web/web1:70000"', "error: 70000 is no port"),
         ("interface: web/web1", "interface: theirs/web1", "of tenant 'other'"),

@@ -67,8 +67,7 @@ def test_rules_and_a_floating_ip_follow_the_name_of_a_vm(host: Hypervisor, stack
     console.run(f"ip addr add {VIRTUAL}/24 dev eth0; ip addr add 10.1.0.201/24 dev eth0")
     until(lambda: pings("office", VIRTUAL), "the router finds the virtual IP")
     assert not console.succeeds("ping -c1 -W2 -I 10.1.0.201 10.2.0.9")
-    for receiver in ("named", "lb", "rest"):
-        stack.cli("verify", "site", "--to", receiver)
+    stack.cli("verify", "site")
     console.close()
 
     # The VM keeps its address under a similar name, but the references no longer match it.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
@@ -30,7 +31,8 @@ from vswitchctl.topology.routing import uplinks_of
 from vswitchctl.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.tracing.hosts import Hosts
 from vswitchctl.tracing.losses import Loss, Losses
-from vswitchctl.tracing.path import Command, Remembered, Walker, of_answer
+from vswitchctl.tracing.packet import answer_mac
+from vswitchctl.tracing.path import Command, Walker, of_answer
 from vswitchctl.tracing.site_faults import SiteFaults
 from vswitchctl.tracing.verdict import Decision, Destination, Judge
 from vswitchctl.tracing.walk import Walk
@@ -203,12 +205,12 @@ class _Proof:
             raise UserError("hosts on one LAN decide among themselves which of them has an outer address")
         if way.incoming:
             at = find_entry(self._switches.cross(uplinks[0]), f"{topology.name}/{uplinks[0]}")
-            walk = yield from self._follow(at, None, incoming_packet(way, topology, uplinks[0], outer), {})
+            walk = yield from self._follow(at, None, incoming_packet(way, topology, uplinks[0], outer))
             arrivals = walk.reached.keys() & {way.end, inner.via}
             good = bool(arrivals)
         else:
             at = inner
-            walk = yield from self._follow(inner, None, outgoing_packet(way, inner), {})
+            walk = yield from self._follow(inner, None, outgoing_packet(way, inner))
             ends = {end for end, one in topology.endpoints().items() if one.network == outer}
             arrivals = walk.reached.keys() & {*uplinks, *ends}
             good = bool(arrivals)
@@ -298,7 +300,7 @@ class _Proof:
         source, beyond = self._place(end), None
         for packet in floods(source):
             try:
-                yield from self._follow(source, None, packet, {})
+                yield from self._follow(source, None, packet)
             except Beyond as error:
                 beyond = error
         if beyond is not None:
@@ -332,17 +334,22 @@ class _Proof:
         return True
 
     def _there_and_back(self, source: Sender, to: Sender, packet: Sent, one_way: bool) -> Following[_Found]:
-        forth = yield from self._way(source, to, packet, {})
+        forth = yield from self._way(source, to, packet)
         if not forth.delivered or one_way:
             return forth
         version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
         gateway = self._implied.by_gateway(to.end, source.end, version)
         mac = to.topology.gateway_mac(to.network) if gateway else source.mac
-        reply = yield from self._way(to, source, packet.turned(to, mac), of_answer(forth.walk))
+        if forth.walk.translations:  # The receiver replies to the address that NAT gave to the sender.
+            packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
+            mac = answer_mac(to, packet.fields["nw_src"], source, packet)
+        reply = yield from self._way(to, source, packet.turned(to, mac), forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
-    def _way(self, source: Sender, to: Sender, packet: Sent, remembered: Remembered) -> Following[_Found]:
-        walk = yield from self._follow(source, to.end, packet, remembered)
+    def _way(
+        self, source: Sender, to: Sender, packet: Sent, request: Walk | None = None
+    ) -> Following[_Found]:
+        walk = yield from self._follow(source, to.end, packet, request)
         decision = self._judge.judge(
             walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), True)
         )
@@ -355,9 +362,12 @@ class _Proof:
         )
 
     def _follow(
-        self, source: Sender, to: str | None, packet: Sent, remembered: Remembered
+        self, source: Sender, to: str | None, packet: Sent, request: Walk | None = None
     ) -> Following[Walk]:
-        """Trace every branch to its end. Raises Beyond where one leads to a machine that cannot be asked."""
+        """Trace every branch to its end. Raise Beyond if a branch leads to a host that cannot be asked.
+
+        If the packet is a reply, `request` is the path of the packet that it replies to.
+        """
         beyond: list[Beyond] = []
 
         def cross(node: str) -> HostNames:
@@ -367,7 +377,10 @@ class _Proof:
                 beyond.append(error)
                 return self._switches.names
 
-        walker = Walker(_nothing_known, self._switches.names, packet, remembered, cross=cross)
+        remembered, translations = (of_answer(request), request.translations) if request else ({}, ())
+        walker = Walker(
+            _nothing_known, self._switches.names, packet, remembered, cross=cross, translations=translations
+        )
         walk = yield from walker.asking(source.bridge, source.port)
         self.unresolved.update(walk.unresolved)
         self.mirror_ports.update(walk.mirror_ports.values())

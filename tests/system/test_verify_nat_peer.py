@@ -1,0 +1,59 @@
+"""`verify` follows replies through NAT if the topology declares an endpoint in the outside network."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.support.daemon.stack import Stack, pings, reused
+
+stack = reused
+
+TOPOLOGY = """\
+name: peer
+tenants: [shop, site]
+networks:
+  web: {tenant: shop, subnets: [10.1.0.0/24], gateway: 10.1.0.1}
+  wan: {tenant: site, subnets: [198.51.100.0/24], gateway: 198.51.100.2}
+routers:
+  edge:
+    tenant: shop
+    networks: [web]
+    outside: wan
+    routes: [{to: default, via: 198.51.100.1}]
+    nat: 198.51.100.10
+    floating: {198.51.100.11: public}
+nodes:
+  br-peer: {kind: bridge}
+  outer:
+    kind: namespace
+    tenant: site
+    bridge: br-peer
+    interfaces: {eth0: {network: wan, ip: 198.51.100.1/24, allowed: {ip: 0.0.0.0/0}}}
+  public:
+    kind: namespace
+    tenant: shop
+    bridge: br-peer
+    interfaces: {eth0: {network: web, ip: 10.1.0.2/24}}
+  hidden:
+    kind: namespace
+    tenant: shop
+    bridge: br-peer
+    interfaces: {eth0: {network: web, ip: 10.1.0.3/24}}
+"""
+
+
+def test_verify_agrees_with_real_packets(stack: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "peer.yaml"
+    file.write_text(TOPOLOGY)
+    stack.apply(file)
+    assert "all as implied" in stack.cli("verify", "peer")
+    assert pings("public", "198.51.100.1") and pings("hidden", "198.51.100.1")
+    assert "all as implied" in stack.cli("verify", "peer")
+
+    replies = "table=0,priority=65535,icmp,nw_src=198.51.100.1,nw_dst=198.51.100.10"
+    stack.ofctl("add-flow", "br-peer", f"{replies},actions=drop")
+    result = stack.call("verify", "peer")
+    assert result.returncode == 1
+    assert "hidden:eth0 → outer:eth0, icmp" in result.stderr
+    assert "public:eth0 → outer:eth0" not in result.stderr
+    stack.ofctl("--strict", "del-flows", "br-peer", replies)
