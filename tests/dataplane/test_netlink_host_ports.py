@@ -108,6 +108,36 @@ def test_a_half_done_move_is_finished(host: Host) -> None:
     assert belongings(host, "eth0-host") == before and belongings(host, "eth0") == []
 
 
+def test_a_half_done_return_keeps_the_ipv6_routes(host: Host) -> None:
+    """After a crash, a route is on both devices. The kernel merges the two into one route with two hops."""
+    before = belongings(host, "eth0")
+    share(host)
+    reconcile(host)
+    host.ip("address", "add", "2001:db8::10/64", "dev", "eth0", "nodad")
+    host.ip("-6", "route", "append", "2001:db8:2::/48", "via", "2001:db8::1", "dev", "eth0")
+    host.restart()
+    host.clear()
+    reconcile(host)
+    assert belongings(host, "eth0") == before
+
+
+def test_an_ipv6_route_keeps_its_hop_on_another_device(host: Host) -> None:
+    host.ip("link", "add", "eth1", "up", "type", "veth", "peer", "name", "far1")
+    host.ip("link", "set", "far1", "up")
+    hops = ("nexthop", "via", "fe80::1", "dev", "eth0", "nexthop", "via", "fe80::2", "dev", "eth1")
+    host.ip("-6", "route", "add", "2001:db8:3::/48", *hops)
+
+    def devices() -> set[str]:
+        return set(re.findall(r"dev (\S+)", host.ip("-6", "route", "show", "2001:db8:3::/48")))
+
+    share(host)
+    reconcile(host)
+    assert devices() == {"eth0-host", "eth1"}
+    host.clear()
+    reconcile(host)
+    assert devices() == {"eth0", "eth1"}
+
+
 def test_another_name_of_a_device_is_told(host: Host) -> None:
     host.ip("link", "property", "add", "dev", "eth0", "altname", "enp9s0", "altname", "wan")
     for name in ("enp9s0", "wan"):

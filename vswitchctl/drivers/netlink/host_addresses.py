@@ -179,6 +179,13 @@ def _route(body: bytes, source: Link, target: Link) -> bytes:
     found = attributes(body, ROUTE.size)
     payload = b"".join(attribute(kind, found[kind]) for kind in KEPT if kind in found)
     multipath = bytearray(found.get(RTA["RTA_MULTIPATH"], b""))
+    if head[0] == socket.AF_INET6:
+        # The hops of an IPv6 route are added and deleted one by one (ip6_route_multipath_add and _del in
+        # net/ipv6/route.c). Hops on other devices must stay, including those that an interrupted move added.
+        hops = _hops(bytes(multipath))
+        multipath = bytearray().join(
+            multipath[at : at + length] for at, index, length in hops if index == source.index
+        )
     for at, index, _ in list(_hops(bytes(multipath))):
         if index == source.index:
             struct.pack_into("=i", multipath, at + 4, target.index)
