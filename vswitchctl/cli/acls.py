@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Annotated
@@ -12,7 +11,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_table, print_text
-from vswitchctl.cli.common.topology_argument import applied_names, topology_name
+from vswitchctl.cli.common.topology_argument import applied_names, is_file, topology_name
 from vswitchctl.errors import NotFound, RetryableError, UserError
 
 if TYPE_CHECKING:
@@ -71,11 +70,11 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
         return rules
     if selected := tuple(rule for rule in rules if name in (rule.acl, f"{rule.topology}/{rule.acl}")):
         return selected
-    if name in applied_names(client) or os.path.isfile(name):  # noqa: PTH113 - It never raises.
+    if name in applied_names(client) or is_file(name):
         topology = topology_name(client, name)
         return tuple(rule for rule in rules if rule.topology == topology)
     file, _, acl = name.rpartition("/")
-    if os.path.isfile(file):  # noqa: PTH113
+    if is_file(file):
         return _select_rules(client, f"{topology_name(client, file)}/{acl}")
     if name == "list":
         return rules

@@ -22,6 +22,11 @@ def may_be_file(text: str) -> bool:
     """Return whether the argument looks like a path, or names a file that exists."""
     if "/" in text or text == "-" or text.lower().endswith(FILE_SUFFIXES):
         return True
+    return is_file(text)
+
+
+def is_file(text: str) -> bool:
+    """Return whether the argument names an existing file."""
     return os.path.isfile(text)  # noqa: PTH113 - Path.is_file raises if the directory is not readable.
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
@@ -10,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import typer
 
 from vswitchctl.cli.common.output import console, print_json
-from vswitchctl.cli.common.topology_argument import applied_names, may_be_file, topology_name
+from vswitchctl.cli.common.topology_argument import applied_names, is_file, may_be_file, topology_name
 from vswitchctl.cli.show import suggestions
 from vswitchctl.cli.show.catalog import CATALOG
 from vswitchctl.cli.show.commands import COMMANDS, run_command
@@ -84,7 +83,7 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
     elif name == "list":
         show_objects(ctx, site, plural, None, json)
     else:
-        if plural != "tokens" and (name in applied_names(site.client) or _is_file(name)):
+        if plural != "tokens" and (name in applied_names(site.client) or is_file(name)):
             remedy = f"to select a topology, run: vswitchctl show {plural} --topology {name}"
         elif noun.is_table and _is_address(name):
             remedy = f"list all rows: vswitchctl show {plural}"
@@ -121,7 +120,7 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
         raise suggestions.unknown_noun(word, name) from None
     if matches:
         print_matches(site, word, matches, json)
-    elif name is None and (_is_file(word) or (may_be_file(word) and "." in word)):
+    elif name is None and (is_file(word) or (may_be_file(word) and "." in word)):
         print_topology(site, topology_name(site.client, word), json)
     elif word.lower() in NOUNS:
         show_objects(ctx, site, word.lower(), name, json)
@@ -175,7 +174,3 @@ def _is_address(text: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def _is_file(text: str) -> bool:
-    return os.path.isfile(text)  # noqa: PTH113 - Path.is_file raises if the directory is not readable.
