@@ -171,7 +171,7 @@ class DeclaredService:
         return self._placed(node_views, everywhere)
 
     def interfaces(self, *, everywhere: bool = False) -> tuple[InterfaceView, ...]:
-        """Return the interfaces of all hosts if `everywhere` is set, and otherwise those of this host."""
+        """Return this host's interfaces. If `everywhere` is set, return the interfaces of all hosts."""
         return self._placed(interface_views, everywhere)
 
     def _placed(

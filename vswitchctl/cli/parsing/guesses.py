@@ -77,7 +77,7 @@ ADVICE: Final = {
     "fmt": "use: vswitchctl convert FILE --to yaml",
     "cluster": "use vswitchctl db status for the cluster, or vswitchctl show hosts for its hosts",
 }
-"""What to use instead of a command that does not exist."""
+"""Maps each guessed command that does not exist to the advice that the user gets."""
 
 SUBCOMMAND_ADVICE: Final = {
     **{
@@ -100,7 +100,7 @@ SUBCOMMAND_ADVICE: Final = {
     **{("vm", verb): ADVICE["move"] for verb in ("move", "migrate")},
     **{("host", verb): ADVICE["drain"] for verb in ("drain", "evacuate")},
 }
-"""What to use instead of a subcommand that does not exist."""
+"""Maps each guessed subcommand that does not exist to the advice that the user gets."""
 
 
 def translate(arguments: list[str], commands: Collection[str]) -> list[str]:

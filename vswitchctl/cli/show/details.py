@@ -84,7 +84,7 @@ def _command_for(match: Match) -> str:
 
 
 def _related(site: Site, match: Match) -> Iterator[tuple[str, list[Any]]]:
-    """Yield each related noun with those of its objects that belong to the match."""
+    """Yield each related noun, together with the objects that belong to the match."""
     topology = getattr(match.view, "topology", None)
     for plural, belongs in CATALOG[match.plural].related.items():
         candidates = (view for view in CATALOG[plural].read(site) if topology in (None, view.topology))

@@ -103,7 +103,7 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
 
 
 def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
-    """Check whether the name is that of a network or router which exists but has no row in the table."""
+    """Return whether a network or a router has the name. Such an object may have no row in the table."""
     owner = {"addresses": "networks", "leases": "networks", "nat": "routers", "routes": "routers"}.get(plural)
     return owner is not None and bool(_search(site, owner, name))
 

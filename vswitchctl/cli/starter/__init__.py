@@ -1,1 +1,1 @@
-"""What `init` needs to write a first topology file: its options, its proposals and its templates."""
+"""This package contains the options, the proposals and the templates of the command `init`."""

@@ -76,7 +76,7 @@ def example_outside(host: HostNetwork) -> Outside:
 
 
 def example_subnet(host: HostNetwork, taken: Sequence[IPv4Network] = ()) -> IPv4Network:
-    """Return a documentation subnet, and prefer one that neither the host nor the file uses."""
+    """Return a documentation subnet. Subnets that the host or the file uses are the last choice."""
     return next(_unused(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
 
 

@@ -24,7 +24,7 @@ class Template(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What the user asked for. `init` proposes every value that is missing here."""
+    """The options that the user gave. `init` proposes every value that is missing here."""
 
     template: Template = Template.NAT
     name: str = "local"

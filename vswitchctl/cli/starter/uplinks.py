@@ -32,7 +32,7 @@ class UplinkChoice:
     lan_device: str = ""
     """The device on which the host has its own address in the uplink's LAN, if that is known."""
     check: str = ""
-    """What the user must check about the device."""
+    """The user must check these points about the device."""
 
 
 def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:

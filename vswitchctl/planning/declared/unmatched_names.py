@@ -33,7 +33,7 @@ def unmatched_names(stored: Stored) -> Iterator[UnmatchedName]:
     unmatched = [reference for reference in references if reference.member is None]
     if not unmatched:
         return
-    # A VM that the file already names is probably not meant: web/web2 is no misspelling of web/web1.
+    # A VM that the file already names is never suggested, because the user probably means another VM.
     named = {(reference.network, reference.domain_name) for reference in references}
     candidates = defaultdict[str, list[str]](list)
     for network, domain_name in claimants(stored.members, stored.declared.hosts):

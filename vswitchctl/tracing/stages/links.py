@@ -39,7 +39,7 @@ def exit_stage(context: Context, number: int, end: str) -> Stage | None:
     if not isinstance(node, Uplink):
         return None
     output = context.walk.outputs.get(number)
-    # A packet for an unresolved next hop has no output yet, so its tag is the one that the uplink declares.
+    # A packet for an unresolved next hop has no output yet, so the tag comes from the uplink's trunk.
     vlan = output.vid if output is not None else node.trunk.get(context.network(number))
     text = f"{_tagging(vlan)} out of uplink {end} on {context.place(bridge)}"
     return context.stage("vlan", bridge, text, vlan=vlan)
