@@ -12,7 +12,7 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.processes.unixctl import Unixctl
-from vswitchctl.migration import nat_standby
+from vswitchctl.features.nat import standby_connections as nat_standby
 from vswitchctl.model.conntrack import Connection, Ends
 from vswitchctl.model.state import Owner
 

@@ -18,8 +18,8 @@ from tests.support.daemon.stack import run, until
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.traffic import line_stream as lines
+from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.topology.load import load
-from vswitchctl.topology.nat_hosts import shared_routers
 
 HOSTS = {"red-1": "hv1", "red-2": "hv2", "red-3": "hv3", "blue-1": "hv1", "blue-2": "hv3"}
 SEEN = {"red-1": "198.51.100.10", "red-2": "198.51.100.11", "red-3": "198.51.100.10"} | dict.fromkeys(

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
+from vswitchctl.features.nat.trace import Translation, asked_for, of_entry, translated, undone
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.nat import Forward, pool_range
 from vswitchctl.model.topology import Topology
@@ -17,7 +18,6 @@ from vswitchctl.topology.load import load_text
 from vswitchctl.topology.nat import behind, outer_addresses
 from vswitchctl.tracing.entry import Sender
 from vswitchctl.tracing.packet import next_mac
-from vswitchctl.tracing.translation import Translation, asked_for, of_entry, translated, undone
 from vswitchctl.verification.expected_matrix import Implied
 from vswitchctl.verification.outside import outside_changes, outside_ways
 

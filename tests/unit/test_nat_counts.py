@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated
-from vswitchctl.inventory.exhausted_ports import LASTING, ExhaustedPorts
+from vswitchctl.features.nat.counters import by_router
+from vswitchctl.features.nat.exhausted_ports import LASTING, ExhaustedPorts
 from vswitchctl.inventory.loops import Seen
 from vswitchctl.model.counters import BridgeCounts
 from vswitchctl.model.events import EventKind
@@ -14,7 +15,6 @@ from vswitchctl.pipeline.cookies import cookie, shown_rule
 from vswitchctl.telemetry.duplicate_events import DuplicateEvents
 from vswitchctl.telemetry.instruments import Instruments
 from vswitchctl.telemetry.journal import Journal
-from vswitchctl.telemetry.nat_counts import by_router
 from vswitchctl.topology.load import load_text
 
 EDGE = Owner("pool", "routers/edge")

@@ -11,12 +11,12 @@ import pytest
 
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.features.nat.hosts import Candidate, host_to_copy, shared_routers
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology.lan_gateways import mark
 from vswitchctl.topology.load import load
-from vswitchctl.topology.nat_hosts import Candidate, host_to_copy, shared_routers
 
 TOPOLOGY = load(Path(__file__).parents[1] / "multihost/nat.yaml").require()
 HOSTS = ("hv1", "hv2", "hv3")

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.simulation.compiled import allocated
-from vswitchctl.migration.nat_standby import TranslationStandby
+from vswitchctl.features.nat.hosts import shared_routers
+from vswitchctl.features.nat.standby_connections import TranslationStandby
 from vswitchctl.topology.lan_gateways import mark
 from vswitchctl.topology.load import load
-from vswitchctl.topology.nat_hosts import shared_routers
 
 TOPOLOGY = load(Path(__file__).parents[1] / "multihost/nat.yaml").require()
 ORDER = [one.host for one in shared_routers(TOPOLOGY)[0].order]
@@ -27,7 +27,9 @@ class Standby:
         stored = allocated(TOPOLOGY)
         self._standby = TranslationStandby(lambda: {TOPOLOGY.name: stored}, loop, None, None)
         monkeypatch.setattr(self._standby, "_transfer", self._transfer)
-        monkeypatch.setattr("vswitchctl.migration.nat_standby.connection_table", lambda *_: "a table")
+        monkeypatch.setattr(
+            "vswitchctl.features.nat.standby_connections.connection_table", lambda *_: "a table"
+        )
 
     def _transfer(self, table, owner, zone, known, without):
         if owner.entity == "routers/red":

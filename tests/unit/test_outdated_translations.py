@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.support.samples.nat_pool import POOL
+from vswitchctl.features.nat.outdated_connections import changed_translations
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
-from vswitchctl.reconcile.outdated_translations import changed_translations
 from vswitchctl.topology.load import load_text
 
 PEER = "203.0.113.5"

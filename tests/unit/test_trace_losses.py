@@ -8,6 +8,7 @@ import pytest
 
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.features.nat.trace import Translation
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.intent import Stored
@@ -22,7 +23,6 @@ from vswitchctl.tracing.entry import Sender
 from vswitchctl.tracing.hosts import Hosts
 from vswitchctl.tracing.losses import Losses
 from vswitchctl.tracing.site_faults import HostDown, SiteFaults
-from vswitchctl.tracing.translation import Translation
 from vswitchctl.tracing.walk import Crossing, Exit, Walk
 
 TOPOLOGY = Topology.model_validate(

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.l2 import copies_to
 from vswitchctl.addresses.changes import Address, Audience, Holder, holders, moved
-from vswitchctl.addresses.outer import Placement, placements
 from vswitchctl.compiler.wiring import HOST_END
+from vswitchctl.features.nat.outer_addresses import Placement, placements
 from vswitchctl.memo import same
 from vswitchctl.model.host_device import host_port_peer
 from vswitchctl.model.intent import Intent, Stored

@@ -19,7 +19,6 @@ from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.compiler.kept_ports import CoveredPorts
 from vswitchctl.compiler.lan_gateways import Heard, answered, answering, heard_at_uplinks
 from vswitchctl.compiler.migration_ports import between_hosts
-from vswitchctl.compiler.nat import with_missing_modules
 from vswitchctl.compiler.network_services import ServiceCompiler
 from vswitchctl.compiler.owners import Owners
 from vswitchctl.compiler.queues import QueueCompiler
@@ -29,6 +28,7 @@ from vswitchctl.compiler.switching import SwitchCompiler, covered, numbered_port
 from vswitchctl.compiler.underlay import UnderlayCompiler
 from vswitchctl.compiler.wiring import Wiring, WiringCompiler
 from vswitchctl.errors import InternalError
+from vswitchctl.features.nat.compile import with_missing_modules
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.intent import Intent, Stored

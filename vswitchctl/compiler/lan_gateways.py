@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.compiler.nat import NatPlan
+from vswitchctl.features.nat.compile import NatPlan
 from vswitchctl.model.state import AnsweredGateway, Facts, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Switch
 from vswitchctl.model.topology import Topology, Uplink

@@ -13,11 +13,11 @@ from vswitchctl.compiler.kept_macs import KeptMacs, Macs, Seen, Way
 from vswitchctl.compiler.kept_ports import Kept
 from vswitchctl.compiler.lan_gateways import LanPlan, heartbeat_end
 from vswitchctl.compiler.learning import learn_limit, network_limits
-from vswitchctl.compiler.nat import NatPlan
 from vswitchctl.compiler.network_services import service_end
 from vswitchctl.compiler.rate_limits import limits_what_comes_in, port_limits
 from vswitchctl.compiler.routing import narrowed, switch_routers
 from vswitchctl.compiler.wiring import HOST_END
+from vswitchctl.features.nat.compile import NatPlan
 from vswitchctl.model.derived_macs import vlan_probe_station
 from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.state import Owner

@@ -23,17 +23,17 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.launch import say_ready
 from vswitchctl.doctor.collect import Doctor
 from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.features.nat.standby_connections import TranslationStandby
+from vswitchctl.features.nat.udp_timeouts import NatTimeouts
 from vswitchctl.migration.announce import Announcer
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
 from vswitchctl.migration.incoming import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import Holders, answering
-from vswitchctl.migration.nat_standby import TranslationStandby
 from vswitchctl.operations.unconfirmed import UnconfirmedChanges
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
 from vswitchctl.reconcile.fair_share import FairShare
-from vswitchctl.reconcile.nat_timeouts import NatTimeouts
 from vswitchctl.reconcile.revoked_connections import Revoked
 from vswitchctl.reconcile.small_fragments import SmallFragments
 from vswitchctl.settings import Settings

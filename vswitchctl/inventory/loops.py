@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
 from vswitchctl.inventory.bpdus import BpduPort
 from vswitchctl.inventory.duplicate_macs import Duplicate, duplicates
-from vswitchctl.inventory.exhausted_ports import ExhaustedRouter
 from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.derived_macs import probe_mac
 from vswitchctl.model.doctor_views import FindingView

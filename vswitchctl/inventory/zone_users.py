@@ -9,13 +9,13 @@ from ipaddress import ip_interface
 from typing import Literal
 
 from vswitchctl.errors import NotFound
+from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.connection_views import ConnectionQuery
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.nat import lone_addresses
-from vswitchctl.topology.nat_hosts import shared_routers
 from vswitchctl.topology.nearest import one_of
 
 

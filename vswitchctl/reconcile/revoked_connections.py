@@ -16,6 +16,7 @@ from functools import cache, partial
 from vswitchctl.drivers.conntrack.dump import connections_in
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.features.nat.outdated_connections import changed_translations
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.conntrack import ENDED, FROM_PORT, NUMBERS, Connection
@@ -24,7 +25,6 @@ from vswitchctl.model.members import Member
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.outdated_translations import changed_translations
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.topology.acl_verdicts import Acls, Rulings, parsed

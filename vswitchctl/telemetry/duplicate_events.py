@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable, Mapping
 
 from vswitchctl.errors import RetryableError
+from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
 from vswitchctl.inventory.bpdus import BpduPort
 from vswitchctl.inventory.duplicate_macs import REMEDY, Duplicate
-from vswitchctl.inventory.exhausted_ports import ExhaustedRouter
 from vswitchctl.inventory.loops import REMEDY as REMEDY_OF_LOOPS
 from vswitchctl.inventory.loops import OutsideLoop, Seen, UplinkNetwork
 from vswitchctl.model.events import EventKind, FieldValue, NewEvent

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 
 from vswitchctl.errors import RetryableError, Unreachable
+from vswitchctl.features.nat.counters import NAT_TABLES
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.counters import BridgeCounts
@@ -15,7 +16,6 @@ from vswitchctl.model.top import TopBy, TopView
 from vswitchctl.pipeline.tables import RULE_TABLES
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.telemetry.counts import Counts, Tenants, since, top
-from vswitchctl.telemetry.nat_counts import NAT_TABLES
 
 FRESH = 1.0
 """Seconds for which a reading is cached."""

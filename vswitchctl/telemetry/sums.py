@@ -13,12 +13,12 @@ from collections.abc import Iterator
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 
+from vswitchctl.features.nat.counters import DROPPED, by_router
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.counters import BridgeCounts
 from vswitchctl.telemetry import metric_families
 from vswitchctl.telemetry.counts import Counts, Tenants, by_port, by_rule, since
 from vswitchctl.telemetry.metric_families import Family
-from vswitchctl.telemetry.nat_counts import DROPPED, by_router
 
 _Labels = tuple[str, ...]
 

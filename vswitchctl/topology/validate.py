@@ -8,6 +8,7 @@ from hashlib import sha256
 from itertools import chain
 from typing import Final
 
+from vswitchctl.features.nat import checks as nat
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import Router, Topology, link_name, split_end
 from vswitchctl.topology.checks import (
@@ -20,7 +21,6 @@ from vswitchctl.topology.checks import (
     dhcp_values,
     hosts,
     links,
-    nat,
     physical_lans,
     port_security,
     portgroups,

@@ -14,6 +14,15 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.features.nat.trace import (
+    ADDRESSED,
+    TRANSLATED_TABLES,
+    Translation,
+    asked_for,
+    of_entry,
+    translated,
+    undone,
+)
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.state import OvsPortSpec, PortKey
 from vswitchctl.pipeline import cookies
@@ -33,15 +42,6 @@ from vswitchctl.pipeline.trace_text import (
 from vswitchctl.tracing.connection_state import GivenConnection, look_up, original_fields
 from vswitchctl.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.translation import (
-    ADDRESSED,
-    TRANSLATED_TABLES,
-    Translation,
-    asked_for,
-    of_entry,
-    translated,
-    undone,
-)
 from vswitchctl.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
 from vswitchctl.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
+from vswitchctl.features.nat.health import NatObserver
 from vswitchctl.health.observer import HealthSources, Observer
 from vswitchctl.health.routing.gateways import GatewayObserver
-from vswitchctl.health.routing.nat import NatObserver
 from vswitchctl.health.routing.next_hops import observe_next_hops
 
 

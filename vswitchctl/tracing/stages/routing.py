@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from vswitchctl.features.nat.trace import Translation
 from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state import Owner
 from vswitchctl.model.trace import Stage
@@ -10,7 +11,6 @@ from vswitchctl.pipeline.registers import PUNT_REASON, ROUTER
 from vswitchctl.pipeline.tables import ACL_SET_TO, CT_TO, FLOATING, MTU, NAT_IN, NEIGHBOUR, ROUTE
 from vswitchctl.tracing.stages.branch import leads_to
 from vswitchctl.tracing.stages.context import Context
-from vswitchctl.tracing.translation import Translation
 
 
 def router_stage(context: Context, steps: list[int]) -> Stage | None:

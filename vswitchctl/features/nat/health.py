@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter, pooled
 from vswitchctl.health.observer import HealthSources, HostSnapshot
-from vswitchctl.inventory.exhausted_ports import ExhaustedRouter, pooled
 from vswitchctl.model.conntrack import ZoneCount
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.state import Owner

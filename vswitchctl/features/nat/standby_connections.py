@@ -17,6 +17,7 @@ from vswitchctl.drivers.conntrack.select import REFRESH, missing, select_transfe
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.features.nat.hosts import SharedRouter, host_to_copy, shared_routers
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.migration.outgoing import connection_table, request_connections
@@ -26,7 +27,6 @@ from vswitchctl.model.state import Owner
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
-from vswitchctl.topology.nat_hosts import SharedRouter, host_to_copy, shared_routers
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)

@@ -1,0 +1,1 @@
+"""Network address translation (NAT): source NAT, floating IPs and port forwards."""
