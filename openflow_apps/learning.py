@@ -6,7 +6,7 @@ a frame that falls back to flooding half way cannot loop.
 
 Duplicate MACs: where a declared MAC is attached, frames of another machine with the same MAC are noted in
 l2_learned, which is never asked for a declared MAC: `macs` and `doctor` find them there
-(`inventory/duplicate_macs.py`).
+(`features/port_security/duplicate_macs.py`).
 
 Open vSwitch limits learned flows by cookie, so each port and network has one of its own: a flood of invented
 sources fills the share of its ingress port, and MACs learned elsewhere stay.

@@ -1,7 +1,7 @@
 """QoS by OpenFlow meters: rate limits and packet rates; DSCP marking, queue selection.
 
 Packets of an interface with a guaranteed rate get their queue here, on the ingress bridge; which ports have
-such a queue is in Open vSwitch's database (`vswitchctl/compiler/queues.py`).
+such a queue is in Open vSwitch's database (`vswitchctl/features/qos/compile_queues.py`).
 
 Tables qos_from and qos_from_packets for what a port sends, qos_to and qos_to_packets for what it receives;
 `storm_control.py` has those in between. Each limit is a meter of the bridge: a packet over it is dropped. A

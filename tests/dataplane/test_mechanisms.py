@@ -1,7 +1,7 @@
 """Why the userspace datapath has meters alone: what else Open vSwitch has for limits, and what it does there.
 
 A profile with `mechanism: queue` or `police`, or with `min_rate`, is refused there for what is shown here.
-Where one of these fails, the datapath has learned something, and topology/checks/qos.py refuses too much.
+Where one of these fails, the datapath has learned something, and features/qos/checks.py refuses too much.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from tests.support.database.clients import SECONDS, Client
 from tests.support.database.cluster_hosts import Site
 from tests.support.database.member_hosts import DOMAIN, MAC, MemberHost
 from tests.support.switch.instances import run
-from vswitchctl.doctor.members import member_findings
+from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.members import JoiningNic
 from vswitchctl.model.moves import Move
@@ -123,7 +123,7 @@ def site() -> Iterator[Site]:
 
 @pytest.fixture
 def cluster(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    monkeypatch.setattr("vswitchctl.vms.membership.SETTLED", 0.0)
+    monkeypatch.setattr("vswitchctl.features.libvirt_networks.membership.SETTLED", 0.0)
     names = ("hv1", "hv2", "hv3")
     certificates = {name: site.hosts.issue(tmp_path / name, name) for name in names}
     with contextlib.ExitStack() as stack:

@@ -13,7 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.daemon.stack import PATIENCE
-from vswitchctl.compiler.network_services import ServiceCompiler, ServicePlace
+from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
+from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.intent import PolicyChange
@@ -21,7 +22,6 @@ from vswitchctl.model.members import JoiningNic
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.load import load_text
-from vswitchctl.vms.membership import Membership
 
 pytestmark = pytest.mark.default
 
@@ -154,7 +154,7 @@ def test_a_machine_has_its_network_where_it_is_started(
     hosts: tuple[IntentDatabase, IntentDatabase], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also after a power cut of its former host, where it is defined, too."""
-    monkeypatch.setattr("vswitchctl.vms.membership.SETTLED", 0.0)
+    monkeypatch.setattr("vswitchctl.features.libvirt_networks.membership.SETTLED", 0.0)
     one, other = hosts
     one.write(site(), {})
     other.wait_until(lambda stored: stored is not None, "site")
@@ -204,7 +204,7 @@ def test_the_report_on_a_machine_that_has_migrated_waits_for_its_hand_over(
     until(lambda: "hv2" in {member.host for member in one.read()["site"].members})
     gone()
     assert {member.host for member in one.read()["site"].members} == {"hv1", "hv2"}
-    monkeypatch.setattr("vswitchctl.vms.membership.SETTLED", 0.0)
+    monkeypatch.setattr("vswitchctl.features.libvirt_networks.membership.SETTLED", 0.0)
     gone()
     assert {member.host for member in one.read()["site"].members} == {"hv2"}
 

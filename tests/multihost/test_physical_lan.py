@@ -23,11 +23,11 @@ from tests.support.lab.site import SWITCH, Site
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import broadcasts
 from tests.support.traffic.pings import unanswered
+from vswitchctl.features.lan.gateway_hosts import lan_gateways
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph import wires
-from vswitchctl.topology.lan_gateways import lan_gateways
 from vswitchctl.topology.load import load, load_text
 
 HOSTS = tuple(f"hv{number}" for number in range(1, 6))

@@ -14,11 +14,12 @@ from hypothesis import strategies as st
 from openflow_apps.acl import Acl
 from tests.support.samples.acl_lan import lan
 from tests.support.simulation.policies import document
-from vswitchctl.compiler.acls import AclSets, acl_rules, distinct, set_numbers
-from vswitchctl.compiler.budget import MOST_FLOWS, acl_costs, over_budget
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
+from vswitchctl.features.acl.compile import AclSets, acl_rules, distinct, set_numbers
+from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs, over_budget
+from vswitchctl.features.conntrack.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.rows import to_part
@@ -34,7 +35,6 @@ from vswitchctl.pipeline.cookies import cookie, resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO
 from vswitchctl.pipeline.zones import zone_uses
-from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.topology.source import Path, Place
 
 ALLOW = {"direction": "in", "action": "allow"}

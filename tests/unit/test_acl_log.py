@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 
 from tests.support.samples.acl_lan import lan
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.acl.packet_log import AclLog, line_text
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import Opcode, PacketIn
-from vswitchctl.telemetry.acl_log import AclLog, line_text
 from vswitchctl.telemetry.journal import KEPT_OF_ACLS
 
 MACS = bytes.fromhex("020000000002020000000001")

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.support.samples.address_owners import MACHINES, topology
-from vswitchctl.addresses import announce
-from vswitchctl.addresses.changes import Address, Audience, holders, moved
 from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.features.routing import announcements as announce
+from vswitchctl.features.routing.moved_addresses import Address, Audience, holders, moved
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Outcome, Pass

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from tests.support.samples.dhcp_site import dhcp_site, routes
-from vswitchctl.compiler.network_services import ServiceCompiler, ServicePlace
 from vswitchctl.errors import Conflict
+from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
 from vswitchctl.model.dhcp import Dhcp
 from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.topology import Topology

@@ -14,9 +14,9 @@ from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.drivers.dnsmasq.dns_relay import server_failure
 from vswitchctl.drivers.dnsmasq.driver import start_keeper
 from vswitchctl.errors import Conflict
+from vswitchctl.features.dhcp.plan import service_warnings
 from vswitchctl.model.state import Facts, ServiceSpec
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.planning.services import service_warnings
 from vswitchctl.topology import load_text
 from vswitchctl.topology.dhcp import host_name, service_addresses
 from vswitchctl.topology.free_addresses import NetworkAddresses

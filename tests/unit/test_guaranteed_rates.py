@@ -11,6 +11,7 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.errors import Conflict
+from vswitchctl.features.qos.plan import refuse_uplink_queues
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.queue import QueuesSpec, rate_text
@@ -31,7 +32,6 @@ from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.pipeline.meters import meter_text
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.refuse import refuse_unenforced
-from vswitchctl.planning.refuse_queues import refuse_uplink_queues
 from vswitchctl.reconcile.plan import difference
 from vswitchctl.topology.validate import validate
 

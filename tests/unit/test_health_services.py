@@ -6,7 +6,7 @@ import pytest
 from os_ken.lib.packet import arp, icmpv6, ipv6, packet, vlan
 
 from vswitchctl.drivers.vm_probe import frames
-from vswitchctl.health.services.address_ranges import judge_ranges, range_cause
+from vswitchctl.features.libvirt_networks.health import judge_ranges, range_cause
 from vswitchctl.health.services.libvirt import needs_libvirt
 from vswitchctl.health.services.vm_expectations import expected_interfaces
 from vswitchctl.health.services.vm_history import VmHistory

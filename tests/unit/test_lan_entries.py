@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.addresses.lan_entries import Entry, LanEntries, LanEntryAnnouncer
 from vswitchctl.compiler.compile import provisional
+from vswitchctl.features.lan.mac_announcements import Entry, LanEntries, LanEntryAnnouncer
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology

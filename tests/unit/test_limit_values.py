@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from openflow_apps.qos import APP
-from vswitchctl.compiler.rate_limits import port_limits
 from vswitchctl.errors import Conflict
+from vswitchctl.features.qos.compile import port_limits
 from vswitchctl.intent.allocation import allocate_meters
 from vswitchctl.model.meter import NUMBERS, meter_id
 from vswitchctl.model.state import Owner

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.support.samples.learned_macs import INTENT, MAC, seen
-from vswitchctl.inventory.loops import PROBE_INTERVAL, findings, probe_mac
-from vswitchctl.inventory.loops import seen as seen_faults
+from vswitchctl.features.lan.loops import PROBE_INTERVAL, findings, probe_mac
+from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.events import EventKind
 from vswitchctl.telemetry.duplicate_events import DuplicateEvents

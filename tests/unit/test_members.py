@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.compiler.libvirt_networks import joining_nics, network_states, obsolete, own_networks
+from vswitchctl.features.libvirt_networks.compile import joining_nics, network_states, obsolete, own_networks
 from vswitchctl.model.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member, is_ours, network_uuid, node_name

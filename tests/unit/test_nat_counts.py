@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated
+from vswitchctl.features.lan.loops import Seen
 from vswitchctl.features.nat.counters import by_router
 from vswitchctl.features.nat.exhausted_ports import LASTING, ExhaustedPorts
-from vswitchctl.inventory.loops import Seen
 from vswitchctl.model.counters import BridgeCounts
 from vswitchctl.model.events import EventKind
 from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.simulation.compiled import allocated
+from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.features.nat.standby_connections import TranslationStandby
-from vswitchctl.topology.lan_gateways import mark
 from vswitchctl.topology.load import load
 
 TOPOLOGY = load(Path(__file__).parents[1] / "multihost/nat.yaml").require()

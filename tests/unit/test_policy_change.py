@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.features.acl.checks import SECTIONS, users
 from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.planning.writer import refuse_invalid_change
-from vswitchctl.topology.checks.acls import SECTIONS, users
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.entry import load_entry

@@ -17,8 +17,9 @@ from tests.support.call_counts import MOST, calls
 from tests.support.samples.costly_files import Data, acls_of_one_group, address, site
 from tests.support.simulation import policies
 from tests.support.simulation.reference import Packet, Reference
+from vswitchctl.features.acl import hidden_rules
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology import Document, hidden_rules, load_text
+from vswitchctl.topology import Document, load_text
 from vswitchctl.topology.notes import policy_notes
 
 

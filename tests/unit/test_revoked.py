@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from tests.support.samples.separate_acls import allow, lan
+from vswitchctl.features.conntrack.revoked_connections import revoked, tightened, zones_by_acls
 from vswitchctl.intent.allocation import allocate_zones
 from vswitchctl.model.conntrack import FROM_PORT, Connection
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
-from vswitchctl.reconcile.revoked_connections import revoked, tightened, zones_by_acls
 
 
 def stream(zone: int, port: int, source: str = "10.0.0.2", mark: int = 0) -> Connection:

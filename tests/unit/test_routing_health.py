@@ -5,15 +5,15 @@ import pytest
 from tests.support.paths import TOPOLOGIES
 from tests.support.samples.nat_pool import POOL
 from vswitchctl.errors import Unreachable
+from vswitchctl.features.lan.gateway_layout import gateways_of
+from vswitchctl.features.lan.health_gateways import judge_gateway
 from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRouter
 from vswitchctl.features.nat.health import RETRY_INTERVAL, NatJudge, NatUsage
+from vswitchctl.features.routing.health import judge_next_hops
+from vswitchctl.features.routing.next_hop_prober import address_of
 from vswitchctl.health.observer import HostSnapshot
 from vswitchctl.health.other_hosts import missing_host
 from vswitchctl.health.problems import group_faults
-from vswitchctl.health.routing.gateway_layout import gateways_of
-from vswitchctl.health.routing.gateways import judge_gateway
-from vswitchctl.health.routing.next_hops import judge_next_hops
-from vswitchctl.health.routing.probing import address_of
 from vswitchctl.model.health import Blockage, Health, HealthView, switch_cause, uplink_cause
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.nat import EXHAUSTED_RULE

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.features.acl.checks import users
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.operations import operations
 from vswitchctl.intent.rows import sources_of, to_part
@@ -16,7 +17,6 @@ from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology import TopologyBuilder, load_text
-from vswitchctl.topology.checks.acls import users
 from vswitchctl.topology.entry import load_entry
 from vswitchctl.topology.source import Place, place_in
 

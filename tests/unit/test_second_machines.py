@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.support.samples.learned_macs import INTENT, MAC, seen
-from vswitchctl.inventory.duplicate_macs import duplicates, findings
-from vswitchctl.inventory.loops import seen as seen_faults
+from vswitchctl.features.lan.loops import seen as seen_faults
+from vswitchctl.features.port_security.duplicate_macs import duplicates, findings
 from vswitchctl.model.events import EventKind
 from vswitchctl.telemetry.duplicate_events import DuplicateEvents
 from vswitchctl.telemetry.instruments import Instruments

@@ -235,7 +235,8 @@ def test_the_list_of_errors_ends_at_its_limit() -> None:
 
 
 def test_the_manual_lists_each_limit() -> None:
-    from vswitchctl.compiler import budget, flow_limits
+    from vswitchctl.compiler import flow_limits
+    from vswitchctl.features.acl import flow_budget as budget
     from vswitchctl.model.topology import MAX_TRUNK_INTERFACES
     from vswitchctl.topology import document, free_addresses, source
     from vswitchctl.topology.formats import expansion

@@ -20,7 +20,7 @@ from tests.support.samples.costly_files import (
     subnets,
     with_nat,
 )
-from vswitchctl.compiler.budget import acl_costs
+from vswitchctl.features.acl.flow_budget import acl_costs
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import load_text
 from vswitchctl.topology.free_addresses import with_chosen_addresses

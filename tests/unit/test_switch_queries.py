@@ -14,10 +14,10 @@ from tests.support.samples.many_vms import FEW, HOSTS, MANY
 from tests.support.samples.many_vms import stored as among_vms
 from vswitchctl.drivers.conntrack.dump import FEW_ZONES
 from vswitchctl.errors import NotFound, Unreachable, UserError
+from vswitchctl.features.conntrack.views import ConnectionService
+from vswitchctl.features.qos.views import KINDS
 from vswitchctl.flows.names import HostNames
-from vswitchctl.inventory.connections import ConnectionService
 from vswitchctl.inventory.mac_table import mac_views
-from vswitchctl.inventory.meters import KINDS
 from vswitchctl.model.connection_views import ConnectionQuery, ConnectionView, FlushView, MacQuery
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.flow import CountedFlow
@@ -121,7 +121,7 @@ def test_a_table_that_is_not_understood_is_no_answer(compiled: Compiled) -> None
 
 
 def test_too_many_are_refused_whatever_they_are(compiled: Compiled, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vswitchctl.inventory.connections.MOST", 2)
+    monkeypatch.setattr("vswitchctl.features.conntrack.views.MOST", 2)
     with pytest.raises(UserError, match="more than 2 connections match"):
         Switch(compiled[0]).find()
     assert len(Switch(compiled[0]).find(port=80)) == 2

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vswitchctl.compiler.compile import Compiler, provisional
-from vswitchctl.compiler.underlay import underlay_bridge
+from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import DesiredState, Device, Facts, Owner, RouteSpec

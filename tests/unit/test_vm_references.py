@@ -10,13 +10,13 @@ import pytest
 
 from tests.support.samples.passes import Passes
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.compiler.acls import AclSets, acl_rules
-from vswitchctl.compiler.routing import switch_routers
+from vswitchctl.features.acl.compile import AclSets, acl_rules
+from vswitchctl.features.conntrack.revoked_connections import Revoked
+from vswitchctl.features.routing.compile import switch_routers
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member, node_name
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Doings, Pass, outcomes
-from vswitchctl.reconcile.revoked_connections import Revoked
 from vswitchctl.topology.free_addresses import NetworkAddresses
 from vswitchctl.topology.graph import wires
 from vswitchctl.topology.load import load_text

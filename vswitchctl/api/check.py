@@ -11,15 +11,15 @@ from itertools import chain
 from typing import Final
 
 from vswitchctl.api.host import Host
-from vswitchctl.compiler.budget import acl_costs, over_budget
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound
+from vswitchctl.features.acl.checks import concerned
+from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.noun_views import AclCostView, DocumentFindingView, Draft, ValidationView
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.topology.checks.acls import concerned
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.draft import load_data
 from vswitchctl.topology.notes import policy_notes

@@ -16,9 +16,9 @@ from vswitchctl.api.access import HostDep, WaitingDep, in_thread
 from vswitchctl.api.check import known
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.topology.checks.acls import SECTIONS
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.edited_file import ReadFile, read_again
 from vswitchctl.topology.sharing import sharing

@@ -10,13 +10,14 @@ from vswitchctl.doctor.health import findings as health_findings
 from vswitchctl.doctor.protections import findings as protection_findings
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
+from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.features.lan.bpdus import findings as bpdu_findings
+from vswitchctl.features.lan.loops import findings as loop_findings
+from vswitchctl.features.port_security.duplicate_macs import findings
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.health.assemble import create_monitor
 from vswitchctl.health.observer import HealthSources
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.inventory.bpdus import findings as bpdu_findings
-from vswitchctl.inventory.duplicate_macs import findings
-from vswitchctl.inventory.loops import findings as loop_findings
 from vswitchctl.inventory.ports import ObservedService
 from vswitchctl.inventory.protections import ProtectionService
 from vswitchctl.inventory.switch_state import SwitchStateService
@@ -32,7 +33,6 @@ from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.writer import TopologyWriter
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.settings import Settings
-from vswitchctl.telemetry.acl_log import AclLog
 from vswitchctl.telemetry.collector import Collector
 from vswitchctl.telemetry.instruments import Instruments
 from vswitchctl.telemetry.rates import CounterService

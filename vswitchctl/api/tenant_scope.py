@@ -18,8 +18,8 @@ from typing import Any, TypeVar
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_names import has_entity, own_endpoint
 from vswitchctl.api.tenant_views import own_nat_fields
-from vswitchctl.compiler.network_services import service_end
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
+from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.memo import Latest
 from vswitchctl.model.access import TenantName
 from vswitchctl.model.connection_views import ConnectionQuery, MacQuery

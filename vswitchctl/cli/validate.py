@@ -12,7 +12,7 @@ from vswitchctl.cli.common.output import print_findings, print_json, print_text
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.compiler.budget import AclCost
+    from vswitchctl.features.acl.flow_budget import AclCost
     from vswitchctl.model.topology import Topology
     from vswitchctl.topology.document import Document, Finding
 
@@ -58,8 +58,8 @@ def _summary(topology: Topology) -> str:
 
 def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]:
     """Return the flow counts of the ACLs, and an error for each limit on flows that is exceeded."""
-    from vswitchctl.compiler.budget import acl_costs, over_budget
     from vswitchctl.compiler.flow_limits import limit_errors
+    from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
     from vswitchctl.topology.source import place_in
 
     topology = document.topology

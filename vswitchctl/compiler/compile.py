@@ -12,23 +12,23 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import Any, TypeVar
 
-from vswitchctl.compiler.acls import AclSets, set_numbers
 from vswitchctl.compiler.flows import FlowCompiler
-from vswitchctl.compiler.forged_tunnels import HostTunnels, host_tunnels, tunnel_guards
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.compiler.kept_ports import CoveredPorts
-from vswitchctl.compiler.lan_gateways import Heard, answered, answering, heard_at_uplinks
 from vswitchctl.compiler.migration_ports import between_hosts
-from vswitchctl.compiler.network_services import ServiceCompiler
 from vswitchctl.compiler.owners import Owners
-from vswitchctl.compiler.queues import QueueCompiler
-from vswitchctl.compiler.shared_faults import find_culprit
 from vswitchctl.compiler.switch_plan import Numbered, Site
 from vswitchctl.compiler.switching import SwitchCompiler, covered, numbered_ports, unnumbered
-from vswitchctl.compiler.underlay import UnderlayCompiler
 from vswitchctl.compiler.wiring import Wiring, WiringCompiler
 from vswitchctl.errors import InternalError
+from vswitchctl.features.acl.compile import AclSets, set_numbers
+from vswitchctl.features.dhcp.compile import ServiceCompiler
+from vswitchctl.features.lan.compile import Heard, answered, answering, heard_at_uplinks
 from vswitchctl.features.nat.compile import with_missing_modules
+from vswitchctl.features.qos.compile_queues import QueueCompiler
+from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler
+from vswitchctl.features.tunnels.forged_packets import HostTunnels, host_tunnels, tunnel_guards
+from vswitchctl.features.tunnels.underlay_errors import find_culprit
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.intent import Intent, Stored

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from vswitchctl.compiler.budget import MOST_FLOWS, acl_costs
 from vswitchctl.compiler.port_masks import port_masks
+from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
 from vswitchctl.model.nat import Forward
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Bridge, Topology, split_end

@@ -6,18 +6,18 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from vswitchctl.compiler.acls import Names
 from vswitchctl.compiler.endpoints import End, port_security, shared_ranges
 from vswitchctl.compiler.kept_ends import KeptEnds
 from vswitchctl.compiler.kept_macs import KeptMacs, Macs, Seen, Way
 from vswitchctl.compiler.kept_ports import Kept
-from vswitchctl.compiler.lan_gateways import LanPlan, heartbeat_end
 from vswitchctl.compiler.learning import learn_limit, network_limits
-from vswitchctl.compiler.network_services import service_end
-from vswitchctl.compiler.rate_limits import limits_what_comes_in, port_limits
-from vswitchctl.compiler.routing import narrowed, switch_routers
 from vswitchctl.compiler.wiring import HOST_END
+from vswitchctl.features.acl.compile import Names
+from vswitchctl.features.dhcp.compile import service_end
+from vswitchctl.features.lan.compile import LanPlan, heartbeat_end
 from vswitchctl.features.nat.compile import NatPlan
+from vswitchctl.features.qos.compile import limits_what_comes_in, port_limits
+from vswitchctl.features.routing.compile import narrowed, switch_routers
 from vswitchctl.model.derived_macs import vlan_probe_station
 from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.state import Owner

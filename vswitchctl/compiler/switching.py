@@ -8,16 +8,16 @@ from dataclasses import replace
 from functools import partial
 from operator import attrgetter
 
-from vswitchctl.compiler.acls import Names
 from vswitchctl.compiler.kept_ends import KeptEnds
 from vswitchctl.compiler.kept_macs import KeptMacs
 from vswitchctl.compiler.kept_ports import CoveredPorts, Kept
-from vswitchctl.compiler.network_services import service_end, switch_service
-from vswitchctl.compiler.next_hop_probes import NextHopProbes
-from vswitchctl.compiler.routing import OutsideHop, outside_hops
 from vswitchctl.compiler.switch_plan import KeptLayout, Numbered, Site, SwitchPlan
 from vswitchctl.compiler.wiring import VlanPorts, Wiring
+from vswitchctl.features.acl.compile import Names
+from vswitchctl.features.dhcp.compile import service_end, switch_service
 from vswitchctl.features.nat.compile import hops_by_router, outer_hops
+from vswitchctl.features.routing.compile import OutsideHop, outside_hops
+from vswitchctl.features.routing.compile_next_hop_probes import NextHopProbes
 from vswitchctl.memo import Latest
 from vswitchctl.model.state import Facts, PortKey
 from vswitchctl.model.switch import (

@@ -10,15 +10,16 @@ from functools import partial
 from ipaddress import ip_network
 from typing import NamedTuple
 
-from vswitchctl.compiler.bonds import add_bond, bond_ports
 from vswitchctl.compiler.checksum_detour import Detour, detour, needs_detour
 from vswitchctl.compiler.kept_pairs import KeptPairs, Pair
-from vswitchctl.compiler.lan_gateways import heartbeat_end, heartbeats
-from vswitchctl.compiler.network_services import DEVICE, ServicePlace, service_end, service_places
 from vswitchctl.compiler.protection import UNPLUGGED, join_sentences, lost_protection, said
-from vswitchctl.compiler.tunnels import Tunnel, tunnel_ends_of, tunnels
 from vswitchctl.compiler.used_uplinks import Hindrance, KernelUplink, abandoned, hindrance
 from vswitchctl.compiler.vifs import ENFORCEABLE, names_other_network, unenforced
+from vswitchctl.features.bonds.compile import add_bond, bond_ports
+from vswitchctl.features.dhcp.compile import DEVICE, ServicePlace, service_end, service_places
+from vswitchctl.features.lan.compile import heartbeat_end, heartbeats
+from vswitchctl.features.lan.gateway_hosts import mark
+from vswitchctl.features.tunnels.compile import Tunnel, tunnel_ends_of, tunnels
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.endpoints import parse_server_address
@@ -64,7 +65,6 @@ from vswitchctl.model.topology import (
 from vswitchctl.model.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.topology.current_hosts import expected
 from vswitchctl.topology.dhcp import service_addresses
-from vswitchctl.topology.lan_gateways import mark
 from vswitchctl.topology.mtu import longest, network_mtus, too_long
 from vswitchctl.topology.routing import default_gateways, lone_gateways
 

@@ -81,8 +81,8 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
 def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
     """Delete our libvirt networks that no VM uses, and return the devices that still need a filter."""
     from vswitchctl.drivers.libvirt import LibvirtDriver
+    from vswitchctl.features.libvirt_networks.membership import remove_own_networks
     from vswitchctl.reconcile.host_protection import foreign_devices
-    from vswitchctl.vms.membership import remove_own_networks
 
     with closing(LibvirtDriver(settings.libvirts)) as driver:
         remove_own_networks(driver)

@@ -35,6 +35,8 @@ from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
 from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.features.libvirt_networks.membership import remove_own_networks
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import WholeIntent
 from vswitchctl.intent.reporter import Reporter
@@ -50,12 +52,10 @@ from vswitchctl.reconcile.remote.known import KnownSwitches
 from vswitchctl.reconcile.remote.switches import RemoteSwitches, Unreported
 from vswitchctl.reconcile.tap_guard import TapGuard
 from vswitchctl.settings import Settings
-from vswitchctl.telemetry.acl_log import AclLog
 from vswitchctl.telemetry.instruments import Instruments
 from vswitchctl.telemetry.recorder import Recorder
 from vswitchctl.telemetry.restarts import RestartEvents
 from vswitchctl.time_scale import scaled
-from vswitchctl.vms.membership import remove_own_networks
 
 LOG = logging.getLogger(__name__)
 

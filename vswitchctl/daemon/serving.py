@@ -9,10 +9,6 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
-from vswitchctl.addresses.announce import AddressAnnouncer
-from vswitchctl.addresses.lan_entries import LanEntryAnnouncer
-from vswitchctl.addresses.lan_gateways import GatewayAnnouncer
-from vswitchctl.addresses.stopped_standbys import StoppedStandbys
 from vswitchctl.api.app import create_app
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.limits import limits_of
@@ -23,8 +19,19 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.launch import say_ready
 from vswitchctl.doctor.collect import Doctor
 from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.features.conntrack.revoked_connections import Revoked
+from vswitchctl.features.conntrack.small_fragments import SmallFragments
+from vswitchctl.features.conntrack.zone_limits import FairShare
+from vswitchctl.features.lan.gateway_announcements import GatewayAnnouncer
+from vswitchctl.features.lan.loop_probes import LoopProbes
+from vswitchctl.features.lan.mac_announcements import LanEntryAnnouncer
+from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
+from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus
+from vswitchctl.features.libvirt_networks.leases import LeasePublisher
+from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.features.nat.standby_connections import TranslationStandby
 from vswitchctl.features.nat.udp_timeouts import NatTimeouts
+from vswitchctl.features.routing.announcements import AddressAnnouncer
 from vswitchctl.migration.announce import Announcer
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
@@ -33,16 +40,9 @@ from vswitchctl.migration.lost_hosts import Holders, answering
 from vswitchctl.operations.unconfirmed import UnconfirmedChanges
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
-from vswitchctl.reconcile.fair_share import FairShare
-from vswitchctl.reconcile.revoked_connections import Revoked
-from vswitchctl.reconcile.small_fragments import SmallFragments
 from vswitchctl.settings import Settings
 from vswitchctl.telemetry.duplicate_events import DuplicateEvents
-from vswitchctl.telemetry.loop_probes import LoopProbes
 from vswitchctl.telemetry.restarts import RestartEvents
-from vswitchctl.vms.device_mtus import DeviceMtus
-from vswitchctl.vms.leases import LeasePublisher
-from vswitchctl.vms.membership import Membership
 
 if TYPE_CHECKING:
     from vswitchctl.daemon.main import Core, Listening, Mark

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from vswitchctl.doctor import (
     addresses,
-    bonds,
     certificates,
     database,
     files,
@@ -16,12 +15,13 @@ from vswitchctl.doctor import (
     libvirt,
     paths,
     processes,
-    queues,
-    services,
     subnets,
     switch,
-    underlay,
 )
+from vswitchctl.features.bonds import doctor as bonds
+from vswitchctl.features.dhcp import doctor as services
+from vswitchctl.features.qos import doctor as queues
+from vswitchctl.features.tunnels import doctor as underlay
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.host_facts import HostFacts
 

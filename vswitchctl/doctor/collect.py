@@ -10,15 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from vswitchctl.cluster.members import Cluster
-from vswitchctl.compiler.libvirt_networks import own_networks
 from vswitchctl.doctor import findings
 from vswitchctl.doctor.boot import boot_findings
 from vswitchctl.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
-from vswitchctl.doctor.limits import full_interface
 from vswitchctl.doctor.protections import findings as protection_findings
 from vswitchctl.doctor.reconcile import compile_findings, hang_findings
 from vswitchctl.doctor.switch_facts import switch_facts
-from vswitchctl.doctor.underlay import sizes
 from vswitchctl.drivers.conntrack.zone_limits import limits_of
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
 from vswitchctl.drivers.echo import echoes
@@ -30,6 +27,11 @@ from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor_process import unsupervised
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.features.conntrack.doctor import full_interface
+from vswitchctl.features.conntrack.reused_zones import bridge_of_each
+from vswitchctl.features.conntrack.zone_limits import users_of
+from vswitchctl.features.libvirt_networks.compile import own_networks
+from vswitchctl.features.tunnels.doctor import sizes
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
 from vswitchctl.inventory.protections import filter_views, service_views
@@ -57,10 +59,8 @@ from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.verify import ProtectionView
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
-from vswitchctl.reconcile.fair_share import users_of
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.rehearsal import refused_flows
-from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
 

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from vswitchctl.compiler.acls import set_numbers
-from vswitchctl.compiler.network_services import service_end
-from vswitchctl.compiler.routing import router_numbers
 from vswitchctl.errors import NotFound
+from vswitchctl.features.acl.compile import set_numbers
+from vswitchctl.features.dhcp.compile import service_end
+from vswitchctl.features.routing.compile import router_numbers
 from vswitchctl.flows.physical_lans import LanPaths
 from vswitchctl.model.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state import OvsBridgeSpec, OvsPortSpec, Owner, PortKey

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
+from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.intent.rows import Key, Part, entity_part, place_children, place_rules
 from vswitchctl.intent.tables import ACL, TOPOLOGY, Held
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.checks.acls import SECTIONS
 
 POLICY = tuple(held for held in TOPOLOGY.holds if held.column in SECTIONS)
 

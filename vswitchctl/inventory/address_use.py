@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
+from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.inventory.endpoints import node_hosts
-from vswitchctl.inventory.router_tables import nat_views, route_views
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.object_views import AddressView, HolderKind, SubnetView
 from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end

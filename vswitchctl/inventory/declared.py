@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import NotFound
+from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.inventory.address_use import address_views, subnet_views
 from vswitchctl.inventory.endpoints import acl_summaries, interface_views, node_views, portgroup_views
@@ -21,7 +22,6 @@ from vswitchctl.inventory.nouns import (
     qos_views,
     router_views,
 )
-from vswitchctl.inventory.router_tables import nat_views, route_views
 from vswitchctl.inventory.tenants import layouts, owned_by_tenants, tenant_views
 from vswitchctl.inventory.views import (
     State,

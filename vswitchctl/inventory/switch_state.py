@@ -8,16 +8,16 @@ from contextlib import suppress
 from vswitchctl.drivers.openflow.counters import QueueCount
 from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.errors import ApplyError
+from vswitchctl.features.conntrack.views import ConnectionService
+from vswitchctl.features.lan.bpdus import bpdu_ports
+from vswitchctl.features.lan.loops import Seen
+from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRouter, pooled
+from vswitchctl.features.qos.views import meter_views, queue_views
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.dump import FlowReads
 from vswitchctl.flows.names import HostNames
-from vswitchctl.inventory.bpdus import bpdu_ports
-from vswitchctl.inventory.connections import ConnectionService
-from vswitchctl.inventory.loops import Seen
-from vswitchctl.inventory.loops import seen as seen_faults
 from vswitchctl.inventory.mac_table import TABLES, mac_views
-from vswitchctl.inventory.meters import meter_views, queue_views
 from vswitchctl.model.connection_views import (
     ConnectionQuery,
     ConnectionView,

@@ -7,9 +7,13 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
 
-from vswitchctl.compiler.libvirt_networks import own_networks
-from vswitchctl.compiler.underlay import UnderlayCompiler, needs_bridge
 from vswitchctl.compiler.wiring import outer_wiring
+from vswitchctl.features.dhcp.plan import service_warnings
+from vswitchctl.features.lan.plan import refuse_older_hosts, shared_lan_warnings
+from vswitchctl.features.libvirt_networks.compile import own_networks
+from vswitchctl.features.libvirt_networks.plan import with_networks, without_networks
+from vswitchctl.features.qos.plan import refuse_uplink_queues
+from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler, needs_bridge
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.inventory.declared import find
 from vswitchctl.memo import Latest, same
@@ -25,7 +29,6 @@ from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import desired_with, own_part
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.libvirt_networks import with_networks, without_networks
 from vswitchctl.planning.numbers import CandidateNumbers
 from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.refuse import (
@@ -37,11 +40,8 @@ from vswitchctl.planning.refuse import (
     refuse_unenforced,
     warnings_of,
 )
-from vswitchctl.planning.refuse_queues import refuse_uplink_queues
 from vswitchctl.planning.refuse_uplinks import idle_warnings, refuse_used_uplinks
 from vswitchctl.planning.remote import RemotePlanner
-from vswitchctl.planning.services import service_warnings
-from vswitchctl.planning.shared_lans import refuse_older_hosts, shared_lan_warnings
 from vswitchctl.planning.view import machine_view
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import lost_members, machine_warnings, refuse_lost_protection

@@ -9,6 +9,7 @@ from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.vifs import ENFORCEABLE, unenforced
 from vswitchctl.compiler.wiring import datapath_type
 from vswitchctl.errors import Conflict, InvalidTopology
+from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, entity_of, unqueued
 from vswitchctl.intent.allocation import claims, underlays
 from vswitchctl.model.domains import VifKey, VmFacts
 from vswitchctl.model.intent import Intent, Stored
@@ -16,7 +17,6 @@ from vswitchctl.model.meter import meter_id
 from vswitchctl.model.placement import is_here
 from vswitchctl.model.state import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
-from vswitchctl.topology.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, entity_of, unqueued
 from vswitchctl.topology.mtu import long_packets
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from vswitchctl.compiler.budget import acl_costs, over_budget
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.features.acl.checks import concerned, users
+from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.inventory.declared import DeclaredService, find
 from vswitchctl.memo import Latest
@@ -21,7 +22,6 @@ from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.plurals import counted
 from vswitchctl.telemetry.journal import Journal
-from vswitchctl.topology.checks.acls import concerned, users
 from vswitchctl.topology.checks.subject import Placed
 from vswitchctl.topology.source import Path, Place, entity_of, place_in
 from vswitchctl.topology.validate import validate_change

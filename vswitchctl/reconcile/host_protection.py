@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 
-from vswitchctl.compiler.libvirt_networks import own_networks
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
+from vswitchctl.features.libvirt_networks.compile import own_networks
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.domains import ObservedDomains

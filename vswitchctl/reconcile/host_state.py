@@ -10,14 +10,14 @@ from ipaddress import ip_address, ip_interface
 from typing import Any, Final
 
 from vswitchctl.compiler.compile import Compiler
-from vswitchctl.compiler.libvirt_networks import network_states, own_networks
-from vswitchctl.compiler.underlay import underlay_bridge
 from vswitchctl.compiler.used_uplinks import coming
 from vswitchctl.compiler.vifs import moved_taps, unexplained, vm_facts
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
+from vswitchctl.features.libvirt_networks.compile import network_states, own_networks
+from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.host_device import DeviceUse
@@ -176,7 +176,7 @@ class HostState:
         self.carried = frozenset[int]()
         """Conntrack zones with connections transferred from another host, see `Facts.carried`."""
         self.stopped = frozenset[int]()
-        """Heartbeats of hosts that cannot take over a gateway, see `addresses/stopped_standbys.py`."""
+        """Heartbeats of hosts that cannot take over a gateway, see `features/lan/stopped_standbys.py`."""
         self.underlays: Mapping[str, UnderlaySpec] = {}
         """As declared in the last finished pass."""
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)

@@ -17,6 +17,7 @@ from typing import Final
 
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
+from vswitchctl.features.conntrack.reused_zones import Zones
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.state import ObservedOvs, PortKey
@@ -30,7 +31,6 @@ from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher, parts
 from vswitchctl.reconcile.protocol import IntentStore, Progress
 from vswitchctl.reconcile.remote.switches import RemoteSwitches
-from vswitchctl.reconcile.reused_zones import Zones
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
 

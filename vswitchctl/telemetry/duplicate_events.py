@@ -10,11 +10,11 @@ import time
 from collections.abc import Callable, Mapping
 
 from vswitchctl.errors import RetryableError
+from vswitchctl.features.lan.bpdus import BpduPort
+from vswitchctl.features.lan.loops import REMEDY as REMEDY_OF_LOOPS
+from vswitchctl.features.lan.loops import OutsideLoop, Seen, UplinkNetwork
 from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
-from vswitchctl.inventory.bpdus import BpduPort
-from vswitchctl.inventory.duplicate_macs import REMEDY, Duplicate
-from vswitchctl.inventory.loops import REMEDY as REMEDY_OF_LOOPS
-from vswitchctl.inventory.loops import OutsideLoop, Seen, UplinkNetwork
+from vswitchctl.features.port_security.duplicate_macs import REMEDY, Duplicate
 from vswitchctl.model.events import EventKind, FieldValue, NewEvent
 from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.telemetry.instruments import Instruments

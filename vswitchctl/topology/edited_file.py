@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.topology.checks.acls import SECTIONS
+from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text

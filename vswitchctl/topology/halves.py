@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.checks.acls import SECTIONS
 
 
 class Halves:

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, islice
 from typing import Final
 
+from vswitchctl.features.acl.hidden_rules import HiddenRule, RuleId, SearchLimitReached, hidden_rules
 from vswitchctl.model.topology import Interface, PortGroup, Topology
 from vswitchctl.topology.document import MAX_FINDINGS, Document, Finding, in_order
-from vswitchctl.topology.hidden_rules import HiddenRule, RuleId, SearchLimitReached, hidden_rules
 from vswitchctl.topology.source import Path, path_text, place_in, place_of_source
 
 MAX_NAMED_RULES: Final = 4

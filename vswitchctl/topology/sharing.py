@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.checks.acls import SECTIONS
 
 LAYOUT: Final = tuple(name for name in Topology.model_fields if name not in SECTIONS)
 """The fields of a topology but its groups and ACLs."""

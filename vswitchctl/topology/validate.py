@@ -8,27 +8,27 @@ from hashlib import sha256
 from itertools import chain
 from typing import Final
 
+from vswitchctl.features.acl import checks as acls
+from vswitchctl.features.bonds import checks as bonds
+from vswitchctl.features.dhcp import checks as dhcp
+from vswitchctl.features.dhcp import checks_clients as dhcp_clients
+from vswitchctl.features.dhcp import checks_values as dhcp_values
+from vswitchctl.features.lan import checks as physical_lans
+from vswitchctl.features.libvirt_networks import checks as portgroups
 from vswitchctl.features.nat import checks as nat
+from vswitchctl.features.port_security import checks as port_security
+from vswitchctl.features.qos import checks as qos
+from vswitchctl.features.routing import checks as routers
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import Router, Topology, link_name, split_end
 from vswitchctl.topology.checks import (
-    acls,
     addresses,
     automatic_addresses,
-    bonds,
-    dhcp,
-    dhcp_clients,
-    dhcp_values,
     hosts,
     links,
-    physical_lans,
-    port_security,
-    portgroups,
-    qos,
     references,
     remote_switches,
     reserved_macs,
-    routers,
     tuns,
     vlan_interfaces,
     vms,

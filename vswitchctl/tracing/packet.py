@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.errors import UserError
+from vswitchctl.features.dhcp.trace import addresses_of_service
 from vswitchctl.flows.packet_fields import Headers, of_version, protocol_word
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.trace import TraceRequest
@@ -14,7 +15,6 @@ from vswitchctl.topology.floating import possible_holders
 from vswitchctl.topology.nat import outer_owner, sharing_routers
 from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
 from vswitchctl.tracing.entry import Sender
-from vswitchctl.tracing.service_packets import addresses_of_service
 
 UNKNOWN_TYPE = "0x88b5"
 """An Ethernet type for experiments, IEEE 802: no flow matches it."""

@@ -8,8 +8,9 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.compiler.network_services import service_end
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.features.dhcp.compile import service_end
+from vswitchctl.features.dhcp.trace import as_dhcp_request, is_served, reply_addresses
 from vswitchctl.flows.answer import FlowService
 from vswitchctl.flows.names import HostNames
 from vswitchctl.flows.packet_fields import Headers, headers_of, protocol_word
@@ -41,7 +42,6 @@ from vswitchctl.tracing.packet import (
     in_network,
 )
 from vswitchctl.tracing.path import Appctl, Walker, of_answer
-from vswitchctl.tracing.service_packets import as_dhcp_request, is_served, reply_addresses
 from vswitchctl.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.tracing.stages.context import Context
 from vswitchctl.tracing.stages.packet_words import describe_packet

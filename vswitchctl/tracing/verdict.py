@@ -7,6 +7,7 @@ from collections.abc import Mapping, Set
 from dataclasses import replace
 from typing import NamedTuple
 
+from vswitchctl.features.port_security.trace import refusal
 from vswitchctl.flows.names import HostNames
 from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE
 from vswitchctl.model.state import Owner
@@ -43,7 +44,6 @@ from vswitchctl.topology.routing import router_of
 from vswitchctl.tracing.entry import Sender
 from vswitchctl.tracing.losses import Loss, Losses
 from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.port_security import refusal
 from vswitchctl.tracing.walk import Walk
 
 ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.compiler.budget import MOST_FLOWS, acl_costs
+from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state import DesiredState
 from vswitchctl.model.topology import Topology

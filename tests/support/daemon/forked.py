@@ -27,7 +27,7 @@ IMPORTED = [
         "vswitchctl.cli.main",
         "vswitchctl.cli.common.client",
         "vswitchctl.settings",
-        "vswitchctl.compiler.budget",
+        "vswitchctl.features.acl.flow_budget",
     ),
     *("vswitchctl.topology", "anyio", "httpcore", "rich.table", "rich.text", "typer._click.decorators"),
 ]

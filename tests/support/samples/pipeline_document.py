@@ -11,12 +11,12 @@ import vswitchctl.pipeline
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
+from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue, priority, table_id
 from vswitchctl.model.state import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.topology.lan_gateways import mark
 
 DOCUMENT = Path(vswitchctl.pipeline.__file__).with_name("PIPELINE.md")
 SAMPLE = ROOT / "tests/golden/pipeline/sample.yaml"

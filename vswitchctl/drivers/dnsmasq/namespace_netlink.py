@@ -11,7 +11,7 @@ from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import VswitchctlError
 
 DEVICE: Final = "eth0"
-"""The service's device inside its namespace, as named in `compiler/network_services.py`."""
+"""The service's device inside its namespace, as named in `features/dhcp/compile.py`."""
 
 Result = TypeVar("Result")
 

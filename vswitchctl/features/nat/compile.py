@@ -10,10 +10,10 @@ from ipaddress import IPv4Network, collapse_addresses, ip_address, ip_network
 from operator import attrgetter
 from typing import NamedTuple
 
-from vswitchctl.compiler.acls import PROTOCOLS
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.port_masks import port_masks
-from vswitchctl.compiler.routing import declared_macs, router_numbers
+from vswitchctl.features.acl.compile import PROTOCOLS
+from vswitchctl.features.routing.compile import declared_macs, router_numbers
 from vswitchctl.model.nat import Range, pool_range
 from vswitchctl.model.state import OvsState, Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, Switch, SwitchNat

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph import wires
-from vswitchctl.topology.lan_gateways import lan_gateways, mark
 from vswitchctl.topology.nat import leaves_by_an_endpoint, lone_addresses
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from vswitchctl.addresses.changes import Address, outer_uses
+from vswitchctl.features.routing.moved_addresses import Address, outer_uses
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.nat import sharing_routers
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
+from vswitchctl.features.lan.health_gateways import GatewayObserver
 from vswitchctl.features.nat.health import NatObserver
+from vswitchctl.features.routing.health import observe_next_hops
 from vswitchctl.health.observer import HealthSources, Observer
-from vswitchctl.health.routing.gateways import GatewayObserver
-from vswitchctl.health.routing.next_hops import observe_next_hops
 
 
 def observers(sources: HealthSources) -> list[Observer]:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from functools import partial
 
+from vswitchctl.features.dhcp.health import observe_dhcp
+from vswitchctl.features.libvirt_networks.health import RangeObserver
+from vswitchctl.features.libvirt_networks.health_vm_names import NameObserver
 from vswitchctl.health.observer import HealthSources, Observer
-from vswitchctl.health.services.address_ranges import RangeObserver
-from vswitchctl.health.services.dhcp import observe_dhcp
 from vswitchctl.health.services.libvirt import observe_libvirt
 from vswitchctl.health.services.vm_interfaces import InterfaceObserver
-from vswitchctl.health.services.vm_names import NameObserver
 
 
 def observers(sources: HealthSources) -> list[Observer]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from vswitchctl.health.services.address_ranges import range_cause
+from vswitchctl.features.libvirt_networks.health import range_cause
 from vswitchctl.model.intent import Stored, nodes_at
 from vswitchctl.model.members import libvirt_names
 from vswitchctl.model.state import Owner

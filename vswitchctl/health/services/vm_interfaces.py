@@ -9,8 +9,8 @@ from typing import Final
 
 from vswitchctl.compiler.vifs import PLUGGABLE
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
+from vswitchctl.features.dhcp.health import dhcp_cause
 from vswitchctl.health.observer import PROBE_TIMEOUT, HostSnapshot
-from vswitchctl.health.services.dhcp import dhcp_cause
 from vswitchctl.health.services.topology_cache import TopologyCache, is_applied
 from vswitchctl.health.services.vm_expectations import ExpectedInterface, RefusedNic, expected_interfaces
 from vswitchctl.health.services.vm_history import VmHistory, is_running

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from vswitchctl.features.bonds.health import LacpNegotiations
+from vswitchctl.features.lan.health import UplinkObserver
+from vswitchctl.features.lan.health_vlans import VlanObserver
+from vswitchctl.features.lan.peer_readiness import PeerReadiness
+from vswitchctl.features.tunnels.health import TunnelObserver
 from vswitchctl.health.observer import HealthSources, Observer
-from vswitchctl.health.underlay.lacp import LacpNegotiations
 from vswitchctl.health.underlay.layout import Layouts
-from vswitchctl.health.underlay.peer_readiness import PeerReadiness
-from vswitchctl.health.underlay.tunnels import TunnelObserver
-from vswitchctl.health.underlay.uplinks import UplinkObserver
-from vswitchctl.health.underlay.vlans import VlanObserver
 
 
 def observers(sources: HealthSources) -> list[Observer]:

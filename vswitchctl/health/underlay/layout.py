@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.compiler.bonds import bond_ports
+from vswitchctl.features.bonds.compile import bond_ports
 from vswitchctl.health.observer import HostSnapshot
 from vswitchctl.memo import Latest
 from vswitchctl.model.health import uplink_cause

@@ -1,0 +1,1 @@
+"""Access control lists (ACLs): the stateful firewall rules of interfaces."""

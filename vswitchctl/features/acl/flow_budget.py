@@ -1,0 +1,88 @@
+"""Number of flows that ACLs need, counted before compilation, and its limit. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+
+from vswitchctl.features.acl.compile import AclSets
+from vswitchctl.model.policy import Peer
+from vswitchctl.model.switch import AclRule
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.document import Finding
+from vswitchctl.topology.source import Path, Place, path_text
+
+MOST_FLOWS = 10_000
+"""Maximum flows of an ACL on a bridge: replacing all of them still fits one atomic bundle (20,000)."""
+
+
+@dataclass(frozen=True, slots=True)
+class AclCost:
+    """Number of an ACL's flows on a bridge that uses it, by rule; once for each set of ACLs with it."""
+
+    name: str
+    rules: tuple[int, ...]
+
+    @property
+    def flows(self) -> int:
+        return sum(self.rules)
+
+
+def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
+    """Return the number of flows that a rule needs.
+
+    A rule with m peers and n ports needs m + n flows and one flow for the verdict, never m times n flows. If
+    the rule logs, each verdict needs three flows. `peer_families` counts the rule's peers by IP version. MAC
+    addresses are counted under the key 0.
+    """
+    verdicts = 3 if rule.logs_opening else 1
+    found, conjunctive = 0, False
+    for family in rule.families_apart:
+        peers = 1 if rule.peers is None else sum(peer_families[one] for one in {0, family})
+        ports = len(rule.ports) if rule.ports else 1
+        both = peers > 1 and ports > 1
+        conjunctive |= both
+        found += peers + ports if both else peers * ports * verdicts
+    return found + conjunctive * verdicts
+
+
+def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[AclCost, ...]:
+    """The cost of each ACL, or of each of `names`, in the order of the file. The topology is valid."""
+    chosen = topology.acls if names is None else names
+    # Many rules may name one large group, so the addresses of each peer are compiled and counted once.
+    compile_sets, families = AclSets(), dict[Peer, Counter[int]]()
+    costs = []
+    for name in chosen:
+        (acl_set,) = compile_sets(topology, {(name,): 0})
+        flows = []
+        for declared, rule in zip(topology.acls[name], acl_set.rules, strict=True):
+            if declared.peer not in families:
+                families[declared.peer] = Counter(term.family for term in rule.peers or ())
+            flows.append(rule_cost(rule, families[declared.peer]))
+        costs.append(AclCost(name, tuple(flows)))
+    return tuple(costs)
+
+
+def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Iterator[Finding]:
+    """A finding for each ACL over the limit. place: where a path of the topology was written."""
+    for cost in costs:
+        if cost.flows > MOST_FLOWS:
+            worst = max(range(len(cost.rules)), key=cost.rules.__getitem__)
+            path: Path = ("acls", cost.name)
+            at, costly = place(path), place((*path, worst))
+            rule = f"{worst + 1} ({costly})" if costly != at else f"{worst + 1}"
+            yield Finding(
+                "error",
+                at.file,
+                at.line,
+                path_text(path),
+                (
+                    f"the ACL needs {cost.flows} flows, but the limit is {MOST_FLOWS}. "
+                    f"Rule {rule} is the largest rule and needs {cost.rules[worst]} flows"
+                ),
+                (
+                    "combine individual addresses into subnets, and combine individual ports into port "
+                    "ranges. You can also split the ACL"
+                ),
+            )

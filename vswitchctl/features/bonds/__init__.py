@@ -1,0 +1,1 @@
+"""Bonds: uplinks that consist of several NICs."""

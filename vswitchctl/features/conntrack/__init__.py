@@ -1,0 +1,1 @@
+"""Connection tracking: the conntrack zones that ACLs and NAT use, with their limits and entries."""

@@ -1,0 +1,166 @@
+"""Query and flush the conntrack entries of our interfaces."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+
+from vswitchctl.drivers.conntrack.dump import connections_in
+from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.errors import UserError
+from vswitchctl.features.conntrack.reused_zones import bridge_of_each
+from vswitchctl.features.conntrack.zone_users import Translates, ZoneUser, translating_routers, zone_users
+from vswitchctl.flows.names import HostNames
+from vswitchctl.model.connection_views import ConnectionQuery, ConnectionView, EndsView, FlushView
+from vswitchctl.model.conntrack import ENDED, Connection, Ends
+from vswitchctl.tracing.path import Appctl
+
+MOST = 20_000
+"""Maximum connections in one answer. A view takes about 2 KiB of memory."""
+
+PORTED = frozenset({"tcp", "udp", "udplite", "sctp", "dccp"})
+
+
+class ConnectionFilter:
+    """The rest of a query, as a test of a connection. Raises UserError where it makes no sense."""
+
+    def __init__(self, query: ConnectionQuery) -> None:
+        self._protocol = query.protocol.lower() if query.protocol else None
+        self._state = query.state.upper() if query.state else None
+        self._port = query.port
+        self._network = _network(query.address) if query.address else None
+
+    def __call__(self, connection: Connection) -> bool:
+        if self._protocol is not None and connection.protocol != self._protocol:
+            return False
+        if self._state is not None and self._state not in connection.state.split("/"):
+            return False
+        sides = connection.original, connection.reply
+        if self._port is not None and not (
+            connection.protocol in PORTED
+            and any(self._port in (side.source_port, side.destination_port) for side in sides)
+        ):
+            return False
+        network = self._network
+        return network is None or any(
+            ip_address(text) in network for side in sides for text in (side.source, side.destination)
+        )
+
+
+def _network(text: str) -> IPv4Network | IPv6Network:
+    try:
+        return ip_network(text, strict=False)
+    except ValueError as error:
+        raise UserError(
+            f"'{text}' is neither an IP address nor a subnet",
+            "write an address such as 10.1.0.5, or a subnet such as 10.1.0.0/24",
+        ) from error
+
+
+def _ends_view(ends: Ends, protocol: str) -> EndsView:
+    ported = protocol in PORTED
+    identifier, kind, code = ends.icmp or (None, None, None)
+    return EndsView(
+        source=ends.source, destination=ends.destination,
+        source_port=ends.source_port if ported else None,
+        destination_port=ends.destination_port if ported else None,
+        icmp_id=identifier, icmp_type=kind, icmp_code=code, packets=ends.packets, bytes=ends.octets,
+    )  # fmt: skip
+
+
+def connection_view(user: ZoneUser, entry: Connection) -> ConnectionView:
+    return ConnectionView(
+        topology=user.stored.topology.name, tenant=user.tenant, network=user.network,
+        entity=f"interfaces/{user.end}", interface=user.end, direction=user.direction(entry),
+        protocol=entry.protocol, original=_ends_view(entry.original, entry.protocol),
+        reply=_ends_view(entry.reply, entry.protocol), state=entry.state, timeout=entry.timeout,
+        zone=entry.zone, mark=entry.mark, labels=hex(entry.labels), denied=bool(entry.mark & ENDED),
+        acls=user.acls, router=user.router, source=user.source,
+    )  # fmt: skip
+
+
+InterfaceConnection = tuple[str, ZoneUser, Connection]
+"""A connection, after the type of its datapath and its interface."""
+
+
+class ConnectionService:
+    """Thread-safe. names: of numbers, as of now. translates: see `translating_routers`."""
+
+    def __init__(
+        self,
+        names: Callable[[], HostNames],
+        openflow: OpenFlowDriver,
+        appctl: Appctl,
+        translates: Translates = lambda topology, network: True,
+    ) -> None:
+        self._names = names
+        self._openflow = openflow
+        self._appctl = appctl
+        self._translates = translates
+
+    def connections(self, query: ConnectionQuery) -> tuple[ConnectionView, ...]:
+        """By topology, interface, protocol and addresses. Raises NotFound, UserError, Unreachable."""
+        matches = sorted(self._found(self._names(), query), key=_order)
+        return tuple(connection_view(user, match.opened) for _, user, match in matches)
+
+    def flush(self, query: ConnectionQuery) -> FlushView:
+        """Delete them: whole zones where the query is about all of their connections, else one by one."""
+        if query.everything:
+            raise UserError(
+                "cannot flush all connections of all topologies at once",
+                "select the connections with a filter, such as a topology, tenant, interface or address",
+            )
+        names = self._names()
+        matches = list(self._found(names, query))
+        bridges = bridge_of_each(names.bridges)
+        zones = sorted(zone_users(names, query)) if query.whole_zones else []
+        for bridge in bridges.values() if zones else ():
+            self._openflow.flush_zones(bridge, zones)
+        by_datapath: dict[str, list[Connection]] = defaultdict(list)
+        for kind, _, match in matches:
+            if match.endable and match.zone not in zones:
+                by_datapath[kind].append(match)
+        for kind, members in by_datapath.items():
+            self._openflow.flush_connections(bridges[kind], members)
+        flushed = sum(map(len, by_datapath.values())) + sum(match.zone in zones for _, _, match in matches)
+        remaining = len(matches) - flushed
+        reason = (
+            "Open vSwitch cannot flush these connections individually. Wait until the connections time "
+            "out, or flush all connections of the interface at once"
+        )
+        return FlushView(flushed=flushed, left=remaining, reason=reason if remaining else "")
+
+    def _found(self, names: HostNames, query: ConnectionQuery) -> Iterator[InterfaceConnection]:
+        """No more than MOST. Raises as `connections`."""
+        users, fits = zone_users(names, query), ConnectionFilter(query)
+        routers = translating_routers(names, query, self._translates)
+        count = 0
+        for kind, topologies in _kinds(names).items():
+            stored = {zone: user.stored for zone, user in users.items()}
+            stored |= {zone: router.stored for zone, router in routers.items()}
+            zones = {zone for zone, one in stored.items() if one.topology.name in topologies}
+            for connection in connections_in(zones, kind, self._appctl):
+                router = routers.get(connection.zone)
+                user = users.get(connection.zone) if router is None else router.user(connection)
+                if connection.zone in zones and user is not None and fits(connection):
+                    count += 1
+                    if count > MOST:
+                        raise UserError(
+                            f"more than {MOST} connections match the query",
+                            "select fewer connections with a filter, such as an interface, tenant or address",
+                        )
+                    yield kind, user, connection
+
+
+def _kinds(names: HostNames) -> dict[str, set[str]]:
+    """Type of datapath -> topologies with bridges on it: each has a connection table of its own."""
+    kinds: dict[str, set[str]] = defaultdict(set)
+    for spec in (spec for spec in names.bridges.values() if not spec.far):
+        kinds[spec.datapath_type].add(spec.owner.topology)
+    return dict(sorted(kinds.items()))
+
+
+def _order(match: InterfaceConnection) -> tuple[object, ...]:
+    _, user, connection = match
+    return user.stored.topology.name, user.end, connection.protocol, tuple(map(str, connection.original[:5]))

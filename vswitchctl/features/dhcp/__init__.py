@@ -1,0 +1,1 @@
+"""The DHCP and DNS service of a network, which dnsmasq provides."""

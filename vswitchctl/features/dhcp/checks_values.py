@@ -1,0 +1,186 @@
+"""Check for DHCP settings that dnsmasq would not serve, or would serve wrongly.
+
+Earlier releases accepted these settings. They are errors in a file and in a change that introduces them,
+but only warnings in a stored topology, so that rollbacks and unrelated changes keep working.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
+
+from vswitchctl.features.dhcp import option_encoding as option
+from vswitchctl.features.dhcp.option_encoding import UnservableOption, encode_option
+from vswitchctl.features.dhcp.reply_options import NetworkReplies, declared_options
+from vswitchctl.model.dhcp import ClientDhcp, Dhcp
+from vswitchctl.model.lease_time import lease_seconds, parse_seconds
+from vswitchctl.model.topology import Network, Topology
+from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.dhcp import (
+    MAX_LABEL_LENGTH,
+    MIN_IPV6_PREFIX,
+    dhcp_settings,
+    has_default_route,
+    lease_time_of,
+    service_addresses,
+)
+from vswitchctl.topology.document import MAX_FINDINGS
+from vswitchctl.topology.source import Path
+from vswitchctl.topology.subnet_index import index_subnets
+
+_HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
+"""The characters that fit into the header fields `file` and `sname` (RFC 2131 section 2)."""
+
+_SHORT_NAME_LENGTH: Final = 8
+"""A reply must have room for such a host name. Longer names cause only a warning, so nodes can be added."""
+
+_SHORTEN: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"
+_PLAIN_SERVICE: Final = Dhcp()
+
+
+def unservable(subject: Subject) -> Iterator[Issue]:
+    """Yield the issues of the DHCP settings of all networks, port groups and interfaces."""
+    topology = subject.topology
+    replies: dict[str, NetworkReplies] = {}
+    reported = set[tuple[str, str]]()
+    name_length = min(max(map(len, topology.nodes), default=1), MAX_LABEL_LENGTH)
+    for path, name, settings in dhcp_settings(topology):
+        network = topology.networks.get(name)
+        if network is None or network.dhcp is None:
+            continue
+        if isinstance(settings, Dhcp):
+            yield from _check_subnets(topology, name)
+            if settings == _PLAIN_SERVICE:
+                continue
+        if name not in replies:
+            replies[name] = NetworkReplies(topology, name, network.mtu)
+        yield from _check_options(path, settings)
+        for issue in (
+            *_check_timers(path, network, settings),
+            *_check_default_route(path, network, settings),
+            *_check_room(
+                path,
+                replies[name],
+                settings,
+                MAX_LABEL_LENGTH if network.libvirt is not None else name_length,
+            ),
+        ):
+            # An interface inherits the settings of its network, and must not repeat the network's issues.
+            if (name, issue.message) not in reported:
+                yield issue
+            if isinstance(settings, Dhcp):
+                reported.add((name, issue.message))
+
+
+def tolerated(subject: Subject) -> Iterator[Issue]:
+    """Yield the issues of `unservable` as warnings."""
+    return (issue._replace(severity="warning") for issue in unservable(subject))
+
+
+def value_errors(topology: Topology) -> Iterator[Issue]:
+    """Yield the errors of `unservable`."""
+    return (issue for issue in unservable(Subject(topology)) if issue.severity == "error")
+
+
+def new_errors(topology: Topology, stored_versions: Callable[[], Iterable[Topology]]) -> list[Issue]:
+    """Return the errors of `unservable` that no stored version of the topology has."""
+    errors = list(value_errors(topology))
+    for stored in stored_versions() if errors else ():
+        accepted = set(value_errors(stored))
+        errors = [issue for issue in errors if issue not in accepted]
+        if not errors:
+            break
+    return errors[:MAX_FINDINGS]
+
+
+def _check_subnets(topology: Topology, name: str) -> Iterator[Issue]:
+    path = ("networks", name, "subnets")
+    served = {own.subnet for own in service_addresses(topology, name) if own.address in own.subnet}
+    for subnet in index_subnets(topology.networks[name].subnets).subnets:
+        if subnet.version == 6 and subnet.prefixlen < MIN_IPV6_PREFIX:
+            message = f"the DHCP server cannot serve subnet {subnet}, because its prefix is shorter than /64"
+            yield Issue(path, message, f"use a /64 subnet, such as {subnet.network_address}/64")
+        elif subnet not in served:
+            message = f"the DHCP server cannot serve subnet {subnet}, because the server has no address in it"
+            size = "a /64" if subnet.version == 6 else "a larger"
+            yield Issue(path, message, f"use {size} subnet, or give the subnet a gateway and a router")
+
+
+def _check_options(path: Path, settings: ClientDhcp) -> Iterator[Issue]:
+    keys = {option.ROUTES: "routes"} if isinstance(settings, Dhcp) and settings.routes else {}
+    if settings.default_route is False:
+        keys[option.ROUTER] = "default_route"
+    for inside, number, value in declared_options(settings):
+        place = (*path, *inside)
+        try:
+            encode_option(number, value)
+        except UnservableOption as error:
+            yield Issue(place, f"DHCP option {number} {error}", error.remedy)
+        if number in keys:
+            message = (
+                f"DHCP option {number} conflicts with the key '{keys[number]}', which sets the same option"
+            )
+            yield Issue(place, message, "remove one of the two settings")
+        keys[number] = inside[0]
+        if number in _HEADER_FIELDS and len(value) > _HEADER_FIELDS[number]:
+            message = (
+                f"a client that does not request DHCP option {number} receives only the first "
+                f"{_HEADER_FIELDS[number]} characters of this value"
+            )
+            yield Issue(place, message, "shorten the value", "warning")
+
+
+def _option_value(network: Network, settings: ClientDhcp, number: int) -> str:
+    """Return the client's or the network's entry in `options`, or '' if there is none."""
+    return settings.options.get(str(number)) or (network.dhcp or settings).options.get(str(number), "")
+
+
+def _check_timers(path: Path, network: Network, settings: ClientDhcp) -> Iterator[Issue]:
+    """Check the order of the timers (RFC 2131 section 4.4.5), because dnsmasq replaces other values."""
+    lease = lease_seconds(lease_time_of(network, settings))
+    renewal = parse_seconds(_option_value(network, settings, option.RENEWAL_TIME)) or 0
+    rebinding = parse_seconds(_option_value(network, settings, option.REBINDING_TIME)) or lease * 7 // 8
+    if not renewal < rebinding < lease:
+        message = (
+            f"the rebinding time (DHCP option 59) of {rebinding} seconds must be longer than the renewal "
+            f"time (option 58) and shorter than the lease time of {lease} seconds"
+        )
+        yield Issue(path, message, "remove the options 58 and 59, and set only 'lease_time'")
+
+
+def _check_default_route(path: Path, network: Network, settings: ClientDhcp) -> Iterator[Issue]:
+    if has_default_route(network, settings):
+        return
+    if isinstance(settings, Dhcp) and any(route.to == "0.0.0.0/0" for route in settings.routes):
+        message = "'routes' contains a default route, which conflicts with 'default_route: false'"
+        yield Issue(path, message, "remove one of the two settings")
+    for number in (option.ROUTES, option.MICROSOFT_ROUTES):
+        if _option_value(network, settings, number):
+            message = f"DHCP option {number} would replace the routes that 'default_route: false' sends"
+            yield Issue(path, message, "move the option's routes to the network's key 'dhcp.routes'")
+
+
+def _check_room(
+    path: Path, replies: NetworkReplies, settings: ClientDhcp, name_length: int
+) -> Iterator[Issue]:
+    if replies.fullest_subnet is None:
+        return
+    reply = replies.reply(replies.fullest_subnet, None if isinstance(settings, Dhcp) else settings)
+    remedy = f"shorten the domain, remove options, or {_SHORTEN}"
+    if reply.lacks_routes:
+        message = "clients cannot receive all routes, because one DHCP option holds only about 30 routes"
+        yield Issue(path, message, _SHORTEN)
+    elif number := replies.first_without_room(reply, _SHORT_NAME_LENGTH, with_fqdn=False):
+        yield Issue(path, f"a standard DHCP reply of 576 bytes has no room for {_describe(number)}", remedy)
+    elif number := replies.first_without_room(reply, name_length, with_fqdn=True):
+        message = (
+            f"a standard DHCP reply of 576 bytes may have no room for {_describe(number)} if the reply also "
+            "contains the client's full name"
+        )
+        yield Issue(path, message, remedy, "warning")
+
+
+def _describe(number: int) -> str:
+    return {option.ROUTES: "the routes", option.DOMAIN_SEARCH: "the search domain"}.get(
+        number, f"option {number}"
+    )

@@ -1,0 +1,70 @@
+"""Compile the DHCPv4 lines of dnsmasq's options file. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from vswitchctl.features.dhcp import option_encoding as option
+from vswitchctl.features.dhcp.reply_options import NetworkReplies, Reply
+from vswitchctl.model.dhcp import ClientDhcp
+from vswitchctl.topology.dhcp import Reservation
+from vswitchctl.topology.routing import AnyNetwork
+
+_NAMES: Final = {
+    option.ROUTER: "option:router",
+    option.MTU: "option:mtu",
+    option.NTP: "option:ntp-server",
+    option.BOOT_FILE: "option:bootfile-name",
+    option.DOMAIN_SEARCH: "option:domain-search",
+    option.ROUTES: "option:classless-static-route",
+}
+
+OWN_OPTIONS: Final = "own"
+"""The tag of all clients that have their own complete list of options."""
+
+
+def client_tag(reservation: Reservation) -> str:
+    """Return the tag that selects the options of one endpoint."""
+    return reservation.mac.replace(":", "")
+
+
+def client_lines(replies: NetworkReplies, reservations: Iterable[Reservation]) -> dict[str, list[str]]:
+    """Return the lines of each endpoint that can override the options of its subnet, by MAC address."""
+    lines = {}
+    for reservation in reservations:
+        reached = replies.reached_otherwise(reservation.end, reservation.options)
+        if reservation.options is None and not reached:
+            continue
+        address = next((address for address in reservation.addresses if address.version == 4), None)
+        subnet = next((subnet for subnet in replies.routers if address and address in subnet), None)
+        if subnet is not None:
+            reply = replies.reply(subnet, reservation.options, reached)
+            condition = f"tag:{client_tag(reservation)},"
+            lines[reservation.mac] = [
+                *_lines(reply, condition),
+                *_boot_server(reservation.options, condition),
+            ]
+    return lines
+
+
+def subnet_lines(
+    replies: NetworkReplies, settings: ClientDhcp, tags: Mapping[AnyNetwork, str]
+) -> Iterator[str]:
+    """Yield the lines for all other endpoints. `tags` is empty if the network has only one subnet."""
+    for subnet in replies.routers:
+        condition = f"tag:{tags[subnet]}," if subnet in tags else ""
+        yield from _lines(replies.reply(subnet), f"tag:!{OWN_OPTIONS},{condition}")
+    yield from _boot_server(settings, "")
+
+
+def _lines(reply: Reply, condition: str) -> Iterator[str]:
+    for number, value in reply.options.items():
+        name = _NAMES.get(number, number)
+        # A line without a value stops dnsmasq from sending its own address as the router.
+        yield f"{condition}{name},{value.text}" if value.text else f"{condition}{name}"
+
+
+def _boot_server(settings: ClientDhcp | None, condition: str) -> Iterator[str]:
+    if settings is not None and settings.boot_server:
+        yield f"{condition}option:server-ip-address,{settings.boot_server}"

@@ -1,0 +1,49 @@
+"""Check the DHCP and DNS services of networks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.features.dhcp.checks_values import value_errors
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.plurals import counted
+from vswitchctl.topology.source import entity_of, path_text
+
+_finding = partial(FindingView, area="daemon", check="DHCP and DNS")
+
+
+def findings(facts: HostFacts) -> Iterator[FindingView]:
+    """Silent where there are none."""
+    failed = {owner: why for owner, why in facts.services.items() if why}
+    for owner, why in sorted(failed.items()):
+        stored = facts.intent.get(owner.topology)
+        yield _finding(
+            level="error",
+            found=(
+                f"the DHCP and DNS service of {owner.entity} is not running on this host: {why}"
+            ),
+            remedy="find out why dnsmasq exits (it is restarted automatically): journalctl -t dnsmasq",
+            topology=owner.topology, entity=owner.entity,
+            source=None if stored is None else stored.source(owner.entity),
+        )  # fmt: skip
+    if facts.services and not failed:
+        yield _finding(
+            level="ok", found=f"DHCP and DNS are running for {counted(len(facts.services), 'network')}"
+        )
+
+
+def unservable_values(facts: HostFacts) -> Iterator[FindingView]:
+    """Warn of stored DHCP settings that dnsmasq cannot serve. Earlier releases accepted such settings."""
+    for name, stored in sorted(facts.intent.items()):
+        for issue in value_errors(stored.declared):
+            entity = entity_of(stored.declared, issue.path)
+            yield _finding(
+                level="warning",
+                found=f"clients do not receive {path_text(issue.path)} as declared: {issue.message}",
+                remedy=issue.remedy,
+                topology=name,
+                entity=entity,
+                source=stored.source(entity),
+            )

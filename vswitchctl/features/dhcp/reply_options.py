@@ -1,0 +1,190 @@
+"""Calculate the DHCPv4 options that a client receives, and check whether they fit into a reply. Pure.
+
+The compiler and the validation share this code. A topology from an earlier release can contain values that
+dnsmasq cannot serve, so these functions leave such values out instead of raising an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import cached_property
+from ipaddress import IPv4Network
+from typing import Final, NamedTuple
+
+from vswitchctl.features.dhcp import option_encoding as option
+from vswitchctl.features.dhcp.option_encoding import Encoded, UnservableOption, encode_option, route_size
+from vswitchctl.model.dhcp import ClientDhcp, Dhcp
+from vswitchctl.model.topology import EndpointNode, Topology, split_end
+from vswitchctl.topology.dhcp import client_routers, domain_of, has_default_route
+from vswitchctl.topology.routing import AnyNetwork, routed_subnets, router_of
+
+_DEFAULT: Final = IPv4Network("0.0.0.0/0")
+
+_OPTIONS_ROOM, _FILE_ROOM, _SNAME_ROOM = 264, 126, 62
+"""The free bytes in the three fields that can hold options, in a reply of 576 bytes (RFC 2131 section 2).
+
+The options that every reply has are already subtracted. See free_space in dnsmasq 2.90, src/rfc2131.c.
+"""
+
+_IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME, option.REBINDING_TIME)
+
+
+class Reply(NamedTuple):
+    """The options of a client by their numbers, from the smallest to the largest.
+
+    dnsmasq fills a reply from the end of its options file, so this order places the largest option first.
+    """
+
+    options: Mapping[int, Encoded]
+    lacks_routes: bool
+
+
+class NetworkReplies:
+    """The replies of one network's DHCP service."""
+
+    def __init__(self, topology: Topology, name: str, mtu: int) -> None:
+        self._topology, self._mtu = topology, mtu
+        self._network = topology.networks[name]
+        self._settings = self._network.dhcp or Dhcp()
+        self._domain = domain_of(name, self._network)
+        self._router = router_of(topology).get(name)
+        self._cached_routes: dict[object, tuple[Encoded, bool]] = {}
+        self.routers = client_routers(topology, name)
+
+    @cached_property
+    def fullest_subnet(self) -> AnyNetwork | None:
+        """Return the IPv4 subnet whose clients receive the most bytes of routes."""
+        return min(
+            self.routers, key=lambda subnet: (not self.routers[subnet], subnet.prefixlen), default=None
+        )
+
+    def reply(
+        self, subnet: AnyNetwork, client: ClientDhcp | None = None, reached: frozenset[str] = frozenset()
+    ) -> Reply:
+        """Return the reply for a client in a subnet. The client needs no routes to the networks `reached`."""
+        options = {
+            option.ROUTER: Encoded(str(self.routers[subnet] or ""), 4),
+            option.MTU: Encoded(str(self._mtu), 2),
+            option.DOMAIN_SEARCH: Encoded(self._domain, len(self._domain) + 2),
+            **self._network_options,
+            **(_servable_options(client) if client else {}),
+        }
+        wants_default = has_default_route(self._network, client)
+        if not wants_default:
+            options[option.ROUTER] = Encoded("", 0)
+        key = subnet, options[option.ROUTER].text, wants_default, reached
+        if key not in self._cached_routes:
+            self._cached_routes[key] = self._routes(*key)
+        routes, lacks_routes = self._cached_routes[key]
+        if routes.text and (self._settings.routes or not wants_default):
+            options.setdefault(option.ROUTES, routes)
+        return Reply(dict(sorted(options.items(), key=lambda item: item[1].size)), lacks_routes)
+
+    def reached_otherwise(self, end: str, client: ClientDhcp | None) -> frozenset[str]:
+        """Return the router's networks that a node reaches through its other interfaces.
+
+        A route to such a network would attract replies with the source address of another interface, and
+        port security would drop these replies. The result is empty for an interface with a default route.
+        """
+        if self._router is None or has_default_route(self._network, client):
+            return frozenset()
+        node_name, interface_name = split_end(end)
+        node, reached = self._topology.nodes[node_name], set[str]()
+        for name, other in node.interfaces.items() if isinstance(node, EndpointNode) else ():
+            has_ipv4 = any(":" not in address for address in other.ip)
+            if (
+                name != interface_name
+                and has_ipv4
+                and router_of(self._topology).get(other.network) == self._router
+            ):
+                network = self._topology.networks[other.network]
+                if network.dhcp is not None and has_default_route(network, other.dhcp):
+                    return frozenset(self._topology.routers[self._router].networks)
+                reached.add(other.network)
+        return frozenset(reached)
+
+    def first_without_room(self, reply: Reply, name_length: int, *, with_fqdn: bool) -> int | None:
+        """Return the first option that does not fit into a reply of 576 bytes, or None if all options fit."""
+        automatic = {
+            option.DNS_SERVERS: 4,
+            option.DOMAIN_NAME: len(self._domain) + 1,
+            option.HOST_NAME: name_length + 1,
+            option.CLIENT_FQDN: name_length + len(self._domain) + 6 if with_fqdn else 0,
+        }
+        sizes = {number: size for number, size in automatic.items() if size and number not in reply.options}
+        for number, value in reversed(list(reply.options.items())):
+            if value.text and number not in _IN_EVERY_REPLY:
+                sizes[number] = value.size
+        rooms = [_OPTIONS_ROOM, _FILE_ROOM, _SNAME_ROOM]
+        for number, size in sizes.items():
+            field = next((index for index, room in enumerate(rooms) if size + 2 <= room), None)
+            if field is None:
+                return number
+            rooms[field] -= size + 2
+        return None
+
+    @cached_property
+    def _network_options(self) -> dict[int, Encoded]:
+        return _servable_options(self._settings)
+
+    @cached_property
+    def _declared_routes(self) -> list[tuple[IPv4Network, str]]:
+        """Return the network's routes without duplicates. A default route comes first."""
+        routes = dict.fromkeys((IPv4Network(route.to), route.via) for route in self._settings.routes)
+        return sorted(routes, key=lambda route: route[0] != _DEFAULT)
+
+    def _routes(
+        self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
+    ) -> tuple[Encoded, bool]:
+        """Return as many routes as one option holds, and whether any route is left out."""
+        text, size = "", 0
+        for destination, via in self._all_routes(subnet, routers, wants_default, reached):
+            longer = f"{text},{destination},{via}".lstrip(",")
+            larger = size + route_size(destination)
+            if larger > option.MAX_OPTION_BYTES or len(longer) > option.MAX_VALUE_CHARACTERS:
+                return Encoded(text, size), True
+            text, size = longer, larger
+        return Encoded(text, size), False
+
+    def _all_routes(
+        self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
+    ) -> Iterator[tuple[IPv4Network, str]]:
+        declared = self._declared_routes
+        if wants_default:
+            # A client that receives static routes ignores the router option (RFC 3442).
+            if routers and not (declared and declared[0][0] == _DEFAULT):
+                yield _DEFAULT, routers.partition(",")[0]
+            yield from declared
+            return
+        yield from (route for route in declared if route[0] != _DEFAULT)
+        gateway = routed_subnets(self._network).get(subnet)
+        if self._router is None or gateway is None:
+            return
+        for name in self._topology.routers[self._router].networks:
+            network = self._topology.networks.get(name)
+            for other in routed_subnets(network) if network is not None and name not in reached else ():
+                if (
+                    isinstance(other, IPv4Network)
+                    and other != subnet
+                    and not any(wider != _DEFAULT and other.subnet_of(wider) for wider, _ in declared)
+                ):
+                    yield other, str(gateway)
+
+
+def declared_options(settings: ClientDhcp) -> Iterator[tuple[tuple[str, ...], int, str]]:
+    """Yield the path below `dhcp`, the number and the value of each option that the settings declare."""
+    if isinstance(settings, Dhcp) and settings.ntp:
+        yield ("ntp",), option.NTP, ",".join(settings.ntp)
+    if settings.boot_file:
+        yield ("boot_file",), option.BOOT_FILE, settings.boot_file
+    for number, value in settings.options.items():
+        yield ("options", number), int(number), value
+
+
+def _servable_options(settings: ClientDhcp) -> dict[int, Encoded]:
+    options = {}
+    for _, number, value in declared_options(settings):
+        with suppress(UnservableOption):  # The check `dhcp_values.unservable` reports the value.
+            options[number] = encode_option(number, value)
+    return options

@@ -1,0 +1,1 @@
+"""Physical LANs: uplinks, VLANs, gateway failover between hosts and loop detection."""

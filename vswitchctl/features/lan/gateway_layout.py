@@ -1,0 +1,70 @@
+"""The gateways that a host has, and the hosts with which it shares each of them on a physical LAN."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import NamedTuple
+
+from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
+from vswitchctl.model.placement import daemons, is_here
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.graph import entries, wires
+from vswitchctl.topology.routing import routed_subnets
+
+
+class Candidate(NamedTuple):
+    """An uplink whose host can become the active gateway host. `mark` identifies its heartbeats."""
+
+    host: str
+    uplink: str
+    mark: int
+
+
+class Gateway(NamedTuple):
+    """The gateway of a network on this host.
+
+    `bridges` are the bridges of this host that route for it. `own` is set if this host can become the active
+    gateway host on a LAN. `peers` are then the other candidates, whose heartbeats arrive in the network
+    `heartbeat_network`.
+    """
+
+    network: str
+    address: str
+    bridges: tuple[str, ...]
+    own: Candidate | None = None
+    peers: tuple[Candidate, ...] = ()
+    heartbeat_network: str = ""
+
+
+def gateways_of(topology: Topology, host: str, home: str) -> Iterator[Gateway]:
+    """Return the gateways of a topology on a host. `home` is the host of a topology that names no hosts."""
+    links, hosts = wires(topology), daemons(topology)
+    orders, watched = lan_gateways(topology, links)
+
+    def is_local(node: str) -> bool:
+        return node in hosts and is_here(hosts[node], host, home)
+
+    @cache
+    def used_uplinks(network: str) -> frozenset[str]:
+        """Return the uplinks that the spanning tree does not block. The others carry no heartbeats."""
+        return frozenset[str]().union(*entries(topology, network, links).values())
+
+    for network, router in links.routers.items():
+        addresses = routed_subnets(topology.networks[network]).values()
+        bridges = tuple(sorted(filter(is_local, links.entries.get(router, ()))))
+        if not addresses or not bridges:
+            continue
+        gateway = Gateway(network, str(next(iter(addresses))), bridges)
+        order = orders.get(network, ())
+        candidates = [
+            Candidate(hosts[uplink] or host, uplink, mark(topology.name, uplink))
+            for uplink in (order if any(map(is_local, order)) else ())
+            if uplink in watched and uplink in used_uplinks(network) & used_uplinks(watched[uplink])
+        ]
+        own = next((candidate for candidate in candidates if is_local(candidate.uplink)), None)
+        if own is not None:
+            lans = links.lans[network]
+            peers = (peer for peer in candidates if peer != own and lans[peer.uplink] == lans[own.uplink])
+            gateway = gateway._replace(own=own, peers=tuple(peers), heartbeat_network=watched[own.uplink])
+        yield gateway

@@ -1,0 +1,181 @@
+"""Observe the gateways of routers, and their redundancy on a physical LAN of several hosts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
+from vswitchctl.health.observer import HostSnapshot
+from vswitchctl.health.routing.causes import uplink_causes
+from vswitchctl.memo import Latest
+from vswitchctl.model.health import Health, HealthView, switch_cause, vlan_cause
+from vswitchctl.model.placement import layout_parts
+from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.passes import Pass
+from vswitchctl.time_scale import scaled
+
+HEARTBEAT_TIMEOUT: Final = scaled(2.0)
+"""The observer waits this many seconds for the heartbeats of a peer that was not missing at the last
+observation. Open vSwitch needs up to 700 ms to report the first heartbeats after an apply."""
+
+Heard = Mapping[int, Collection[int]]
+"""Maps the mark of each uplink of this host to the marks that the uplink receives."""
+
+
+class GatewayObserver:
+    """Reads the heartbeats from the result of the last reconcile pass.
+
+    Each change in the received heartbeats starts a new pass.
+    """
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._layouts: dict[str, Latest[tuple[Gateway, ...]]] = {}
+        self._missing = frozenset[Candidate]()
+        self._generations: Mapping[str, int] = {}
+
+    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+        generations = {name: stored.generation for name, stored in snapshot.intent.items()}
+        if generations != self._generations:  # The apply may have repaired a missing peer just now.
+            self._generations, self._missing = generations, frozenset()
+        gateways = list(self._gateways(snapshot))
+        last_pass = self._wait_for_heartbeats([gateway for _, gateway in gateways])
+        heard, answered = _heard(last_pass), {gateway.owner for gateway in last_pass.desired.answered}
+        for topology, gateway in gateways:
+            if silent := [name for name in gateway.bridges if not self._has_session(name)]:
+                yield _without_switch(topology, gateway, snapshot.host, silent[0])
+            else:
+                is_active = Owner(topology.name, f"networks/{gateway.network}") in answered
+                yield judge_gateway(topology, gateway, heard, self._loop.state.stopped, is_active)
+
+    def _has_session(self, bridge: str) -> bool:
+        return self._loop.at(bridge).openflow.connected(bridge)
+
+    def _gateways(self, snapshot: HostSnapshot) -> Iterator[tuple[Topology, Gateway]]:
+        """Return the gateways whose bridges the last pass has configured."""
+        self._layouts = {
+            name: self._layouts.get(name) or Latest(_layout, _layout_inputs)
+            for name, stored in snapshot.intent.items()
+            if stored.topology.routers
+        }
+        configured = snapshot.last_pass.desired.flows
+        for name, layout in self._layouts.items():
+            stored = snapshot.intent[name]
+            for gateway in layout(stored.topology, snapshot.host, stored.home):
+                if all(bridge in configured for bridge in gateway.bridges):
+                    yield stored.topology, gateway
+
+    def _wait_for_heartbeats(self, gateways: Sequence[Gateway]) -> Pass:
+        """Wait for a reconcile pass in which no peer is newly missing, and return that pass.
+
+        After HEARTBEAT_TIMEOUT, return the latest pass.
+        """
+        deadline = time.monotonic() + HEARTBEAT_TIMEOUT
+        progress = self._loop.current()
+        while True:
+            heard = _heard(progress[0])
+            missing = frozenset(peer for gateway in gateways for peer in _silent_peers(gateway, heard))
+            seconds = deadline - time.monotonic()
+            if missing <= self._missing or seconds <= 0 or self._loop.stopping:
+                self._missing = missing
+                return progress[0]
+            progress = self._loop.wait(progress, seconds)
+
+
+def _layout(topology: Topology, host: str, home: str) -> tuple[Gateway, ...]:
+    return tuple(gateways_of(topology, host, home))
+
+
+def _layout_inputs(topology: Topology, host: str, home: str) -> tuple[object, ...]:
+    return *layout_parts(topology), topology.networks, topology.routers, host, home
+
+
+def _heard(last_pass: Pass) -> Heard:
+    ports = last_pass.desired.ovs.ports
+    heard = {} if last_pass.ovs is None else last_pass.ovs.heard
+    return {ports[key].heartbeat or 0: marks for key, marks in heard.items() if key in ports}
+
+
+def _silent_peers(gateway: Gateway, heard: Heard) -> list[Candidate]:
+    marks = () if gateway.own is None else heard.get(gateway.own.mark, ())
+    return [peer for peer in gateway.peers if peer.mark not in marks]
+
+
+def _view(topology: Topology, gateway: Gateway) -> partial[HealthView]:
+    entity = f"networks/{gateway.network}"
+    return partial(HealthView, topology=topology.name, entity=entity, kind="gateway", name=gateway.address)
+
+
+def _without_switch(topology: Topology, gateway: Gateway, host: str, bridge: str) -> HealthView:
+    return _view(topology, gateway)(
+        health=Health.UNKNOWN,
+        reason=f"host {host} cannot check gateway {gateway.address} of network {gateway.network}: "
+        f"bridge {bridge} has no OpenFlow session",
+        remedy=f"Check the switch: vswitchctl doctor --host {host}",
+        cause=f"observation:{host}:gateway",
+        explained_by=(switch_cause(host),),
+    )
+
+
+def judge_gateway(
+    topology: Topology, gateway: Gateway, heard: Heard, stopped: Collection[int], is_active: bool
+) -> HealthView:
+    """Return the health of a gateway whose bridges work.
+
+    `stopped` contains the marks of the peers whose daemon is not running.
+    """
+    view, own = _view(topology, gateway), gateway.own
+    if own is None or not gateway.peers:
+        return view(health=Health.OK)
+    silent = _silent_peers(gateway, heard)
+    lost = silent or [peer for peer in gateway.peers if peer.mark in stopped]
+    if not lost:
+        reason = (
+            f"host {own.host} is the active gateway host of network {gateway.network}"
+            if is_active
+            else f"host {own.host} is a standby host of network {gateway.network}"
+        )
+        return view(health=Health.OK, reason=reason)
+    hosts = sorted({peer.host for peer in lost})
+    names = f"{'host' if len(hosts) == 1 else 'hosts'} {', '.join(hosts)}"
+    if silent:
+        sender = "its other uplink" if hosts == [own.host] else names
+        symptom = (
+            f"host {own.host}, the active gateway host, receives no heartbeats from {sender}"
+            if is_active
+            else f"host {own.host}, a standby host, receives no heartbeats from {sender}"
+        )
+        remedy = (
+            f"Check the connection to the LAN on {', '.join(sorted({own.host, *hosts}))}. Check that the "
+            "physical switches forward the heartbeats to the multicast address 01:23:20:00:00:30."
+        )
+    else:
+        symptom = (
+            (
+                f"the active gateway host {own.host} gets no reply from the daemon on {names}, so the "
+                f"gateway cannot fail over to {names}"
+            )
+            if is_active
+            else (
+                f"standby host {own.host} gets no reply from the daemon on {names}, so the gateway "
+                f"cannot fail over to {names}"
+            )
+        )
+        remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
+    # If this host receives heartbeats from any peer, its own uplink works and cannot be the cause.
+    suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
+    causes = [
+        cause for suspect in suspects for cause in uplink_causes(topology, suspect.host, suspect.uplink)
+    ]
+    return view(
+        health=Health.DEGRADED,
+        reason=f"gateway {gateway.address} of network {gateway.network} has lost redundancy: {symptom}",
+        remedy=remedy,
+        cause=f"heartbeats:{topology.name}",
+        explained_by=(*causes, vlan_cause(topology.name, gateway.heartbeat_network)),
+    )

@@ -1,0 +1,220 @@
+"""Observe whether a physical LAN carries each network between this host and the other hosts."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from vswitchctl.drivers.netlink.link_state import read_link_states
+from vswitchctl.features.lan.peer_readiness import PeerReadiness
+from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths
+from vswitchctl.health.observer import HostSnapshot
+from vswitchctl.health.underlay.layout import Layout, Layouts, UplinkPlace
+from vswitchctl.memo import Latest
+from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.placement import is_switch
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.time_scale import scaled
+from vswitchctl.topology.graph import wires
+
+MAX_PEERS: Final = 4
+"""A host probes this many other hosts in each VLAN, so that the cost does not grow with the site."""
+
+MAX_PATHS: Final = 160
+"""A host with many VLANs probes fewer hosts in each, so that all probes can be repeated in time."""
+
+FIRST_TIMEOUT: Final = scaled(0.2)
+SECOND_TIMEOUT: Final = scaled(0.8)
+"""The timeout of the second round of probes. The observer repeats the probes that got no reply after it has
+asked the other hosts whether their switches should reply."""
+
+
+def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
+    """Return the paths to probe. They lead to the hosts that follow this host in the order of their names.
+
+    An uplink that a host has reported as down is left out, because that uplink is the fault.
+    """
+    if not stored.topology.hosts or not any(uplink.place == host for uplink in layout.uplinks.values()):
+        return []
+    links = wires(stored.topology, stored.failed)
+    lans = defaultdict[tuple[str, str], list[UplinkPlace]](list)
+    for network in sorted(links.lans):
+        for (bridge, lan), name in links.members(network).items():
+            if not links.is_down(bridge, name) and not is_switch(layout.uplinks[name].place):
+                lans[network, lan].append(layout.uplinks[name])
+    count = max(1, min(MAX_PEERS, MAX_PATHS // max(1, len(lans))))
+    paths = []
+    for (network, _), uplinks in lans.items():
+        others = {uplink.place: uplink for uplink in uplinks if uplink.place != host}
+        peers = [others[name] for name in sorted(others, key=lambda name: (name < host, name))[:count]]
+        paths += [VlanPath(network, own, peer) for own in uplinks if own.place == host for peer in peers]
+    return paths
+
+
+class VlanObserver:
+    """Probes the VLANs of this host's uplinks."""
+
+    def __init__(self, loop: Loop, layouts: Layouts, readiness: PeerReadiness) -> None:
+        self._loop, self._layouts, self._readiness = loop, layouts, readiness
+        self._selections: dict[str, Latest[list[VlanPath]]] = {}
+        self._has_replied = set[PathKey]()
+
+    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+        self._selections = {
+            name: self._selections.get(name) or Latest(select_paths) for name in snapshot.intent
+        }
+        paths = [
+            path
+            for stored, layout in self._layouts.of(snapshot)
+            for path in self._selections[stored.topology.name](stored, layout, snapshot.host)
+        ]
+        states = read_link_states({device for path in paths for device in path.uplink.node.interfaces})
+        paths = [path for path in paths if LinkState.UP in map(states.get, path.uplink.node.interfaces)]
+        if not paths:
+            return
+        results = self._probe(snapshot, [path for path in paths if _has_flows(snapshot, path.uplink)])
+        self._has_replied |= {key for key, replied in results.items() if replied}
+        self._has_replied &= {path.key for path in paths}
+        by_uplink = defaultdict[tuple[str, str], list[VlanPath]](list)
+        for path in paths:
+            by_uplink[path.uplink.topology, path.uplink.name].append(path)
+        for (topology, _), own_paths in by_uplink.items():
+            source = own_paths[0].uplink.source(snapshot.intent[topology])
+            for view in judge_vlans(own_paths, results):
+                yield view.model_copy(update={"source": source})
+
+    def _probe(self, snapshot: HostSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
+        """Return whether each path works. A silent path is left out unless its peer should have replied."""
+        ofports = {} if snapshot.last_pass.ovs is None else snapshot.last_pass.ovs.ofports
+        probe = partial(probe_paths, self._loop.openflow, ofports)
+        results = {key: True for key, replied in probe(paths, FIRST_TIMEOUT).items() if replied}
+        silent = [path for path in paths if path.key not in results]
+        if not silent:
+            return results
+        peers = self._readiness.ask({path.peer.host for path in silent})
+        silent = [path for path in silent if not peers[path.peer.host].is_older]
+        expected = {
+            path.key
+            for path in silent
+            if path.key in self._has_replied
+            or peers[path.peer.host].has_applied(snapshot.intent[path.uplink.topology])
+        }
+        second_results = probe(silent, SECOND_TIMEOUT).items()
+        return results | {key: replied for key, replied in second_results if replied or key in expected}
+
+
+def _has_flows(snapshot: HostSnapshot, uplink: UplinkPlace) -> bool:
+    """Check that this host has applied the topology, so that its switch passes the replies to the daemon."""
+    last_pass = snapshot.last_pass
+    outcome = last_pass.outcomes.get(uplink.topology)
+    return (
+        outcome is not None
+        and outcome.generation == snapshot.intent[uplink.topology].generation
+        and uplink.topology not in last_pass.desired.faults
+        and last_pass.ovs is not None
+        and uplink.port in last_pass.ovs.ofports
+    )
+
+
+def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> Iterator[HealthView]:
+    """Return the health of the VLANs of one uplink.
+
+    Each peer that does not reply gets a separate view, which lists the possible causes for that peer.
+    """
+    by_network = defaultdict[str, list[VlanPath]](list)
+    by_peer = defaultdict[str, list[VlanPath]](list)
+    for path in paths:
+        by_network[path.network].append(path)
+        by_peer[path.peer.host].append(path)
+    reached = {path.peer.host for path in paths if results.get(path.key)}
+    cut_off = {
+        peer: peer_paths[0]
+        for peer, peer_paths in by_peer.items()
+        if len(peer_paths) > 1 and all(results.get(path.key) is False for path in peer_paths)
+    }
+    yield from map(_dead_trunk, cut_off.values())
+    for network_paths in by_network.values():
+        silent = [path for path in network_paths if results.get(path.key) is False]
+        works = any(results.get(path.key) for path in network_paths)
+        alive = sum(path.peer.host in reached for path in silent)
+        is_own_port = not works and (alive > 1 or len(silent) >= MAX_PEERS)
+        for path in silent:
+            yield _missing_vlan(path, works, is_own_port, path.peer.host in cut_off)
+        if not silent:
+            path = network_paths[0]
+            reason = (
+                f"host {path.uplink.host} cannot test yet whether the physical switch forwards "
+                f"{_vlan(path)}, because no other host can reply to its probes"
+            )
+            view = partial(_part(path), name=_name(path))
+            yield view(health=Health.OK) if works else view(health=Health.UNCHECKED, reason=reason)
+
+
+def _part(path: VlanPath) -> partial[HealthView]:
+    return partial(HealthView, topology=path.uplink.topology, entity=path.uplink.entity, kind="vlan")
+
+
+def _name(path: VlanPath) -> str:
+    return "untagged" if path.vid is None else str(path.vid)
+
+
+def _vlan(path: VlanPath) -> str:
+    return f"{'the untagged VLAN' if path.vid is None else f'VLAN {path.vid}'} (network {path.network})"
+
+
+def _switch_port(uplink: UplinkPlace) -> str:
+    return (
+        f"the physical switch port that connects to host {uplink.host} ({'+'.join(uplink.node.interfaces)})"
+    )
+
+
+def _other_causes(path: VlanPath) -> tuple[str, ...]:
+    peer, own = path.peer, path.uplink
+    return host_cause(peer.host), switch_cause(peer.host), peer.cause, switch_cause(own.host), own.cause
+
+
+def _trunk_cause(path: VlanPath) -> str:
+    return f"trunk:{path.uplink.topology}/{path.uplink.node.lan or ''}"
+
+
+def _dead_trunk(path: VlanPath) -> HealthView:
+    return _part(path)(
+        name=f"all to {path.peer.host}",
+        health=Health.DOWN,
+        reason=(f"no VLAN works on the physical LAN between hosts {path.uplink.host} and {path.peer.host}"),
+        remedy=f"Check that {_switch_port(path.peer)} and {_switch_port(path.uplink)} are trunks that allow "
+        "the topology's VLANs.",
+        cause=_trunk_cause(path),
+        explained_by=_other_causes(path),
+    )
+
+
+def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cut_off: bool) -> HealthView:
+    own, peer = path.uplink, path.peer
+    reason = f"the physical LAN does not carry {_vlan(path)} between hosts {own.host} and {peer.host}"
+    if is_own_port:
+        reason = (
+            f"the physical LAN does not carry the traffic of {_vlan(path)} between host {own.host} and the "
+            "other hosts"
+        )
+        ports = _switch_port(own)
+    else:
+        ports = _switch_port(peer) if reaches_others else f"{_switch_port(peer)}, on {_switch_port(own)}"
+    lost_peer = "" if is_own_port else peer.host
+    return _part(path)(
+        name=f"{_name(path)} to {peer.host}",
+        health=Health.DOWN,
+        reason=reason,
+        remedy=(
+            f"Create the VLAN on the physical switches. Allow the VLAN on {ports} and on the links between "
+            "the switches."
+        ),
+        ports=(own.port.name,),
+        cause=vlan_cause(own.topology, path.network),
+        explained_by=(*_other_causes(path), *([_trunk_cause(path)] if is_cut_off else [])),
+        blocks=(Blockage(bridge=own.port.bridge, port=own.port.name, network=path.network, peer=lost_peer),),
+    )

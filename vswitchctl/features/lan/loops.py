@@ -1,0 +1,120 @@
+"""Loops outside: frames that this host sends out by an uplink come back. Pure.
+
+The first sign is a declared MAC of a bridge that is learned behind an uplink, too. A second machine with that
+MAC, such as a clone, gives the same. So the daemon sends a frame from a MAC that nothing else has: if the
+switch learns that behind an uplink, there is a loop. Without a sign nothing is sent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from vswitchctl.features.lan.bpdus import BpduPort
+from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
+from vswitchctl.features.port_security.duplicate_macs import Duplicate, duplicates
+from vswitchctl.model.connection_views import MacView
+from vswitchctl.model.derived_macs import probe_mac
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.time_scale import scaled
+
+PROBE_INTERVAL: Final = scaled(10.0)
+"""Seconds between two probes of an uplink, as long as there are signs of a loop."""
+
+FRESH: Final = 2.5 * PROBE_INTERVAL
+"""A sign or probe that was seen so many seconds ago is of a loop that may be gone."""
+
+
+class UplinkNetwork(NamedTuple):
+    """An uplink, in one of its networks, on a bridge of this host."""
+
+    topology: str
+    network: str
+    bridge: str
+    uplink: str
+    ofport: int
+
+
+class OutsideLoop(NamedTuple):
+    """place: where the host's own frames come in. source: 'file:line' of the uplink."""
+
+    place: UplinkNetwork
+    source: str | None
+
+    @property
+    def text(self) -> str:
+        """A sentence without its full stop."""
+        return (
+            f"the LAN behind uplink nodes/{self.place.uplink} has a loop: frames that this host sends in "
+            f"network '{self.place.network}' come back through the uplink"
+        )
+
+
+REMEDY: Final = (
+    "find the redundant links between the physical switches, and enable spanning tree on those ports. "
+    "Until then, set 'storm' on the uplink to limit the incoming traffic (see docs/how-to/limit-rates.md "
+    "in the manual)"
+)
+
+
+def suspects(found: Iterable[Duplicate], intent: Intent) -> frozenset[UplinkNetwork]:
+    """Uplinks by which a MAC of this host has come in lately."""
+    return frozenset(
+        place
+        for one in found
+        if (place := _place(one.seen, intent)) is not None and (one.seen.age or 0.0) < FRESH
+    )
+
+
+def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[OutsideLoop]:
+    """views: of learned MACs, the probes among them."""
+    for view in views:
+        place = _place(view, intent)
+        if place is not None and view.mac == probe_mac(view.topology, host) and (view.age or 0.0) < FRESH:
+            yield OutsideLoop(place, intent[view.topology].source(f"nodes/{view.port}"))
+
+
+def _place(view: MacView, intent: Intent) -> UplinkNetwork | None:
+    topology: Topology | None = None if view.topology not in intent else intent[view.topology].topology
+    if topology is None or not isinstance(topology.nodes.get(view.port), Uplink) or view.ofport is None:
+        return None
+    return UplinkNetwork(view.topology, view.network, view.bridge, view.port, view.ofport)
+
+
+class Seen(NamedTuple):
+    """What switches have noted of faults outside. duplicates: those that no loop explains.
+
+    exhausted: routers that have no free port for new connections.
+    """
+
+    duplicates: tuple[Duplicate, ...]
+    loops: tuple[OutsideLoop, ...]
+    suspects: frozenset[UplinkNetwork]
+    bpdus: tuple[BpduPort, ...] = ()
+    exhausted: tuple[ExhaustedRouter, ...] = ()
+
+
+def seen(
+    learned: Sequence[MacView],
+    refused: Sequence[MacView],
+    intent: Intent,
+    host: str,
+    bpdus: tuple[BpduPort, ...] = (),
+) -> Seen:
+    """Tell loops from second machines."""
+    found = tuple(duplicates((*learned, *refused), intent))
+    looped = tuple(loops(learned, intent, host))
+    places = {one.place for one in looped}
+    left = tuple(one for one in found if _place(one.seen, intent) not in places)
+    return Seen(left, looped, suspects(found, intent), bpdus)
+
+
+def findings(found: Iterable[OutsideLoop]) -> Iterator[FindingView]:
+    """Findings for `doctor`."""
+    for one in found:
+        yield FindingView(
+            area="switch", check="loops", level="error", found=one.text, remedy=REMEDY,
+            topology=one.place.topology, entity=f"nodes/{one.place.uplink}", source=one.source,
+        )  # fmt: skip

@@ -1,0 +1,39 @@
+"""Networks that libvirt lacks, NICs that cannot join one, and networks in use that no topology has."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.features.libvirt_networks.compile import network_states, obsolete, own_networks
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.domains import ObservedDomains
+from vswitchctl.model.intent import Intent
+
+_finding = partial(FindingView, area="libvirt", level="warning")
+
+
+def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iterator[FindingView]:
+    """domains: as libvirt has them; one that does not answer is another check's."""
+    wanted = own_networks(host, *intent.values())
+    uris = {one.uri for one in domains.networks} | {one.uri for one in domains.domains}
+    _, remarks = network_states(wanted, uris, domains, intent.values())
+    for owner, remark in sorted(remarks.items()):
+        problem, separator, remedy = remark.reason.rpartition("; ")
+        if not separator:
+            problem = remark.reason
+            remedy = f"to see the details, run: vswitchctl show topology {owner.topology}"
+        yield _finding(check="members", found=f"{owner.text}: {problem}", remedy=remedy)
+    for name, stored in intent.items():
+        for claim in stored.refused_claims:
+            yield _finding(check="members", found=f"{name}: {claim.text}", remedy=claim.remedy)
+    for network, users in obsolete(wanted.values(), domains):
+        if users:
+            yield _finding(
+                check="members",
+                found=(
+                    f"the libvirt network '{network.name}' is no longer in any topology and has no "
+                    f"connectivity, but these VMs still use it: {', '.join(users)}"
+                ),
+                remedy="move the VMs to another network, so that the daemon can delete the old network",
+            )

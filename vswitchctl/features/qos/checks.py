@@ -1,0 +1,186 @@
+"""Checks of rate limits: consistent profiles, and limits that something enforces; others are refused."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.features.qos.checks_guaranteed_rates import guarantees, may_be_kernel
+from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, unqueued
+from vswitchctl.model.limits import BothWays, burst_bits, rate_bits
+from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Vm, split_end
+from vswitchctl.model.vlan_interfaces import tag_of
+from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.source import Path
+
+INSTEAD = "remove 'mechanism', so that meters enforce max_rate and max_pps in both directions"
+REFUSED = {
+    "police": (
+        "'mechanism: police' is not supported. Policing does not work on the userspace datapath. On "
+        "the kernel datapath, policing has no advantage over a meter and does not count the dropped "
+        "packets"
+    ),
+}
+"""Mechanism -> why it is not offered. tests/dataplane/test_mechanisms.py shows each."""
+
+ETHERNET = 18
+"""IEEE 802.3: octets of a header, which meters count, and an 802.1Q tag's four."""
+
+
+MOST_RATE = 0xFFFFFFFF * 8
+"""Open vSwitch 3.1 counts rates of queues in bytes per second, with 32 bits (struct htb_class)."""
+
+
+def profiles(subject: Subject) -> Iterator[Issue]:
+    """A profile has at least one rate, and no contradictions."""
+    for name, profile in subject.topology.qos.items():
+        path: Path = ("qos", name)
+        given = (profile.max_rate, profile.min_rate, profile.burst, profile.max_pps, profile.dscp)
+        if all(value is None for value in given):
+            yield Issue(
+                path, "the QoS profile does not set any rate", "add a rate, for example 'max_rate: 100mbit'"
+            )
+        if profile.mechanism in REFUSED:
+            yield Issue((*path, "mechanism"), REFUSED[profile.mechanism], INSTEAD)
+        yield from _queued(path, profile)
+        yield from _above_max(path, profile)
+
+
+def _queued(path: Path, profile: Qos) -> Iterator[Issue]:
+    """What a queue can limit: packets that leave the switch."""
+    towards = _way(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None
+    if profile.mechanism == "queue" and towards is None and profile.min_rate is None:
+        yield Issue(
+            (*path, "mechanism"),
+            (
+                "'mechanism: queue' limits only the traffic to an interface, but the profile has no "
+                "inbound max_rate"
+            ),
+            (
+                "to limit inbound traffic, add 'max_rate: {in: ...}'. To limit only outbound traffic with "
+                "a meter, remove the key 'mechanism'"
+            ),
+        )
+    for key, rate in (("max_rate", towards), ("min_rate", profile.min_rate)):
+        if rate is not None and rate_bits(rate) > MOST_RATE:
+            yield Issue(
+                (*path, key), f"rate {rate} is higher than a queue supports", "use a rate of at most 34gbit"
+            )
+
+
+def _above_max(path: Path, profile: Qos) -> Iterator[Issue]:
+    out = _way(profile.max_rate, inbound=False)
+    if profile.min_rate is not None and out is not None and rate_bits(profile.min_rate) > rate_bits(out):
+        message = (
+            f"min_rate {profile.min_rate} cannot be guaranteed, because it is higher than max_rate {out}"
+        )
+        yield Issue((*path, "min_rate"), message, f"set min_rate to at most {out}")
+    for inbound in (True, False):
+        burst, rate = _way(profile.burst, inbound), _way(profile.max_rate, inbound)
+        if burst is None:
+            continue
+        where: Path = (*path, "burst")
+        if rate is None:
+            yield Issue(where, "'burst' has no effect without 'max_rate'", "add 'max_rate: ...'")
+            return
+        if burst_bits(burst) > rate_bits(rate):
+            message = (
+                f"burst {burst} is too large. The maximum burst is one second of traffic at the max_rate "
+                f"({rate})"
+            )
+            yield Issue(where, message, f"set 'burst' to at most {rate}")
+            return
+
+
+def _way(value: BothWays | None, inbound: bool) -> str | None:
+    found: str | None = None if value is None else value.way(inbound)
+    return found
+
+
+def interfaces(subject: Subject) -> Iterator[Issue]:
+    """The profile of an interface is enforced, or refused with a remedy."""
+    hidden, without = _hidden(subject), dict(unqueued(subject.topology, may_be_kernel))
+    paths: dict[str, Path] = {placed.end: (*placed.path, "qos") for placed in subject.interfaces}
+    for end, bridge in without.items():
+        path = paths.get(end, ("nodes", end, "rate"))
+        yield Issue(path, f"bridge '{bridge}' has 'datapath: netdev', but {NO_QUEUES}", WITHOUT_QUEUES)
+    for placed in subject.interfaces:
+        yield from interface_profile(subject, placed, hidden.get(placed.end))
+        if placed.end in hidden and subject.topology.storm(placed.end):
+            yield Issue(
+                (*placed.path, "storm") if placed.interface.storm else placed.path,
+                (
+                    f"endpoint '{placed.end}' is linked to Linux bridge '{hidden[placed.end]}', which "
+                    "cannot enforce storm control"
+                ),
+                (
+                    "link the endpoint to an Open vSwitch bridge, or set 'storm' only for endpoints that "
+                    "are on Open vSwitch bridges"
+                ),
+            )
+    yield from guarantees(subject)
+
+
+def interface_profile(subject: Subject, placed: Placed, hidden_by: str | None) -> Iterator[Issue]:
+    """The rate profile of one interface. hidden_by: the Linux bridge that it is behind."""
+    name = placed.interface.qos
+    if name is None:
+        return
+    path: Path = (*placed.path, "qos")
+    if name not in subject.topology.qos:
+        if not subject.is_broken("qos", name):
+            known = list(subject.topology.qos)
+            remedy = subject.suggestion(name, known, "the profiles are") or "declare the profile under 'qos'"
+            yield Issue(path, f"unknown profile '{name}'", remedy)
+        return
+    profile = subject.topology.qos[name]
+    if profile.mechanism == "queue" and isinstance(placed.node, Vm) and tag_of(placed.end):
+        yield Issue(
+            path,
+            (
+                f"'mechanism: queue' cannot limit the rate of VLAN interface '{placed.end}'. A queue "
+                "applies to the whole NIC, not to a single VLAN"
+            ),
+            "remove 'mechanism' from the QoS profile, so that a meter limits the rate of each VLAN",
+        )
+    if hidden_by is not None:
+        yield Issue(
+            path,
+            (
+                f"endpoint '{placed.end}' is linked to Linux bridge '{hidden_by}', which cannot enforce "
+                "rate limits"
+            ),
+            "link the endpoint to an Open vSwitch bridge",
+        )
+    yield from _smaller_than_a_frame(subject, placed.interface, profile, path)
+
+
+def _smaller_than_a_frame(
+    subject: Subject, interface: Interface, profile: Qos, path: Path
+) -> Iterator[Issue]:
+    network = subject.network(interface.network)
+    if network is None:
+        return
+    frame = 8 * ((interface.mtu or network.mtu) + ETHERNET)
+    for inbound in (True, False):
+        burst = _way(profile.burst, inbound)
+        if burst is not None and burst_bits(burst) // 1000 * 1000 < frame:
+            yield Issue(
+                path,
+                (
+                    f"a burst of {burst} is smaller than one full-size frame of this interface, so large "
+                    "frames would always be dropped"
+                ),
+                f"set the profile's 'burst' to at least {-(-frame // 1000)}kbit, or remove 'burst'",
+            )
+            return
+
+
+def _hidden(subject: Subject) -> dict[str, str]:
+    """Endpoint -> the Linux bridge that it is behind."""
+    return {
+        end: other
+        for wired in subject.wired
+        for end, _, other in wired.nodes
+        if isinstance(subject.topology.nodes.get(split_end(other)[0]), LinuxBridge)
+        and subject.topology.interface(end) is not None
+    }

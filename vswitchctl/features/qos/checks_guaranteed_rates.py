@@ -1,0 +1,118 @@
+"""Checks of guaranteed rates: each is enforced somewhere, and together they do not exceed the capacity."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from vswitchctl.features.qos.guaranteed_rates import (
+    QueuedPort,
+    attachments,
+    guaranteed_rate,
+    may_have_queues,
+    queued_ports,
+    unqueued,
+)
+from vswitchctl.model.queue import rate_text
+from vswitchctl.model.topology import Bridge, Topology, Uplink
+from vswitchctl.plurals import counted
+from vswitchctl.topology.checks.subject import Issue, Subject
+
+MOST_QUEUES = 4096
+"""Maximum per topology. ovs-vswitchd sets all again whenever a port comes or goes: 0.2 s for so many."""
+
+
+def may_be_kernel(bridge: Bridge) -> bool:
+    """Only the host knows the datapath of 'datapath: auto': `planning/refuse.py`."""
+    return bridge.datapath != "netdev"
+
+
+def guarantees(subject: Subject) -> Iterator[Issue]:
+    """Guaranteed rates are enforced somewhere, and together do not exceed the capacity."""
+    topology = subject.topology
+    ends = attachments(topology) if may_have_queues(topology) else {}
+    refused = {end for end, _ in unqueued(topology, may_be_kernel)}
+    senders = [end for end in ends if end not in refused and guaranteed_rate(topology, end)]
+    if not senders:
+        return
+    count, held, short = 0, set[str](), list[QueuedPort]()
+    for port in queued_ports(topology, may_be_kernel, ends, ends):
+        count += len(port.guaranteed)
+        if count > MOST_QUEUES:
+            yield Issue(
+                ("qos",),
+                (
+                    f"the topology needs too many queues (the limit is {MOST_QUEUES}). Each interface "
+                    "with a min_rate needs its own queue on every rate-shaping port. These ports are "
+                    "the uplinks and all interfaces that use 'mechanism: queue' for max_rate"
+                ),
+                (
+                    "remove min_rate from some interfaces, or remove 'mechanism: queue' from some QoS "
+                    "profiles. Those profiles then limit the rate with a meter"
+                ),
+            )
+            return
+        held |= port.guaranteed.keys()
+        if port.rate and port.promised > port.rate:
+            if isinstance(topology.nodes.get(port.end), Uplink):
+                yield _overcommitted(port)
+            else:
+                short.append(port)
+    yield from _held_nowhere(topology, [end for end in senders if end not in held])
+    yield from _short(topology, short)
+
+
+def _overcommitted(uplink: QueuedPort) -> Issue:
+    most = max(uplink.guaranteed, key=lambda end: uplink.guaranteed[end])
+    return Issue(
+        ("nodes", uplink.end, "rate"),
+        (
+            f"the uplink's rate is only {rate_text(uplink.rate)}, but the min_rate values of "
+            f"{counted(len(uplink.guaranteed), 'interface')} add up to {rate_text(uplink.promised)}. "
+            f"Endpoint '{most}' has the highest min_rate"
+        ),
+        f"lower the min_rate values so that their sum is at most {rate_text(uplink.rate)}",
+    )
+
+
+def _held_nowhere(topology: Topology, senders: list[str]) -> Iterator[Issue]:
+    for profile, ends in _by_profile(topology, senders).items():
+        yield Issue(
+            ("qos", profile, "min_rate"),
+            (
+                f"min_rate has no effect for endpoint {_some(ends)}, because the endpoint's traffic "
+                "does not pass through any queue. Uplinks have queues. An interface has queues only if "
+                "its max_rate uses 'mechanism: queue'"
+            ),
+            severity="warning",
+        )
+
+
+def _short(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
+    """Interfaces with a max_rate below the sum of guarantees of all that may send to them."""
+    by_end = {port.end: port for port in ports}
+    for profile, ends in _by_profile(topology, list(by_end)).items():
+        worst = max((by_end[end] for end in ends), key=lambda port: port.promised / port.rate)
+        yield Issue(
+            ("qos", profile, "max_rate"),
+            (
+                f"the inbound rate of endpoint '{worst.end}' is limited to {rate_text(worst.rate)}. "
+                f"However, {counted(len(worst.guaranteed), 'interface')} with a min_rate can send to this "
+                f"endpoint, and the min_rate values add up to {rate_text(worst.promised)}. If all senders "
+                "send at full rate, each sender gets less than its min_rate"
+            ),
+            severity="warning",
+        )
+
+
+def _by_profile(topology: Topology, ends: list[str]) -> dict[str, list[str]]:
+    found = defaultdict[str, list[str]](list)
+    for end in ends:
+        interface = topology.interface(end)
+        found[(interface and interface.qos) or ""].append(end)
+    return found
+
+
+def _some(ends: list[str]) -> str:
+    more = f" and {len(ends) - 1} more" if len(ends) > 1 else ""
+    return f"'{ends[0]}'{more}"

@@ -1,0 +1,1 @@
+"""Distributed routing: gateways, routes, next hops and virtual IPs."""

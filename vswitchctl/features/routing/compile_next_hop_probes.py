@@ -1,0 +1,121 @@
+"""Decide which bridge probes each next hop, and through which port. This module is pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from ipaddress import ip_address
+
+from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.compiler.switch_plan import SwitchPlan
+from vswitchctl.features.routing.compile import OutsideHop, connected, declared_macs, gateway_of
+from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
+from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.topology.acl_verdicts import BITS
+
+
+class NextHopProbes:
+    """Collects the probes of one topology for the bridges of this host.
+
+    `ofports` contains the OpenFlow port numbers. Each key consists of a bridge and the endpoint or switch
+    that is connected to the port.
+    """
+
+    def __init__(self, plan: SwitchPlan, ofports: Mapping[tuple[str, str], int]) -> None:
+        self._plan, self._ofports, self._topology = plan, ofports, plan.topology
+        self._probes: dict[str, list[NextHopProbe]] = defaultdict(list)
+        self._next_hops: dict[str | None, list[tuple[str, str]]] = defaultdict(list)
+        for name, router in plan.topology.routers.items():
+            for via, route in {route.via: route for route in router.routes}.items():
+                self._next_hops[connected(plan.topology, router, route)].append((name, via))
+
+    def of_bridge(self, bridge: str) -> tuple[NextHopProbe, ...]:
+        return tuple(self._probes.get(bridge, ()))
+
+    def add_network(
+        self, network: str, outside: Sequence[OutsideHop], learned: Mapping[str, Sequence[NextHop]]
+    ) -> None:
+        """Add the next hops in a network. `learned` has the next hops whose MAC each bridge learns."""
+        if network not in self._next_hops:
+            return
+        topology, tag = self._topology, self._plan.tags[network]
+        routers = dict.fromkeys(name for name, _ in self._next_hops[network])
+        macs = {via: mac for name in routers for via, mac in declared_macs(topology.routers[name]).items()}
+        uplinks_by_mac: dict[int, list[str]] = defaultdict(list)
+        for hop in outside:
+            uplinks_by_mac[hop.mac].append(hop.uplink)
+        learned_hops = {
+            (bridge, hop.ofport, hop.mac): hop
+            for bridge, hops in learned.items()
+            for hop in hops
+            if hop.tag == tag
+        }
+        endpoints: Mapping[str, str] | None = None
+        for name, via in self._next_hops[network]:
+            address, owner = ip_address(via), self._plan.owner(f"routers/{name}")
+            gateway = int(gateway_of(topology, network, address)), self._plan.gateways[tag]
+            unplaced = NextHopProbe("", owner, network, tag, address.version, int(address), gateway)
+            mac = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
+            if mac in uplinks_by_mac:
+                probes = [
+                    replace(probe, learned=learned_hops.get((probe.bridge, probe.ofport, mac)))
+                    for uplink in uplinks_by_mac[mac]
+                    for probe in self._at_end(unplaced, uplink, mac if via in macs else 0)
+                ]
+            elif not (probes := list(self._at_virtual_ip(unplaced))):
+                endpoints = self._endpoints(network) if endpoints is None else endpoints
+                if (end := endpoints.get(via)) is not None:
+                    probes = list(self._at_end(unplaced, end, mac_number(topology.endpoint_mac(end))))
+            for probe in probes:
+                self._probes[probe.bridge].append(replace(probe, sources=tuple(self._sources(probe))))
+
+    def _endpoints(self, network: str) -> dict[str, str]:
+        """Return the endpoint that declares each address of a network."""
+        return {
+            text.partition("/")[0]: end
+            for end, interface in self._topology.endpoints().items()
+            if interface.network == network
+            for text in interface.ip
+        }
+
+    def _at_end(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
+        """Place a probe on the bridge of an uplink or endpoint.
+
+        If the uplink or endpoint is behind a Linux bridge, place a probe on each bridge next to that Linux
+        bridge.
+        """
+        paths, nodes = self._plan.paths[probe.network], self._topology.nodes
+        switch = paths.attached.get(end, "")
+        for bridge in sorted(self._plan.site.bridges):
+            neighbour = paths.next_hop.get((bridge, switch), "")
+            if bridge == switch or isinstance(nodes.get(neighbour), LinuxBridge):
+                ofport = self._ofports.get((bridge, end if bridge == switch else neighbour), 0)
+                yield replace(probe, bridge=bridge, end=end, ofport=ofport, mac=mac)
+
+    def _at_virtual_ip(self, probe: NextHopProbe) -> Iterator[NextHopProbe]:
+        """Place a probe for a virtual IP on each bridge that routes to that address.
+
+        Each of these bridges learns the MAC address of the virtual IP separately.
+        """
+        for entries, router in self._plan.routers:
+            if router.owner == probe.owner and any(
+                (route.tag, route.version, route.floating) == (probe.tag, probe.version, probe.address)
+                for route in router.routes
+            ):
+                yield from (replace(probe, bridge=name) for name in sorted(entries & self._plan.site.bridges))
+
+    def _sources(self, probe: NextHopProbe) -> Iterator[FloatingSource]:
+        """Return the MAC addresses that may announce the next hop's IP address.
+
+        The flows for these MAC addresses receive the replies of the next hop.
+        """
+        if probe.learned is not None:
+            return
+        for router in self._plan.routers_of(probe.bridge):
+            for source in router.sources:
+                if (source.tag, source.version) == (probe.tag, probe.version):
+                    first, length = source.prefix
+                    host_bits = BITS[source.version] - length
+                    if first >> host_bits == probe.address >> host_bits and probe.mac in (0, source.mac):
+                        yield source

@@ -1,0 +1,134 @@
+"""Observe whether the next hops of routers reply to ARP requests and neighbour solicitations."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
+from ipaddress import IPv4Address, IPv6Address
+
+from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.errors import Unreachable
+from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
+from vswitchctl.health.observer import HostSnapshot
+from vswitchctl.health.routing.causes import host_causes, uplink_causes
+from vswitchctl.model.health import Blockage, Health, HealthView, switch_cause, vlan_cause
+from vswitchctl.model.placement import daemons
+from vswitchctl.model.state import Owner
+from vswitchctl.model.switch import NextHopProbe
+from vswitchctl.model.topology import Topology, Uplink, split_end
+from vswitchctl.reconcile.loop import Loop
+
+
+def observe_next_hops(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    """Probe the next hops of this host. The bridges learn the MACs of the next hops from the replies."""
+
+    def openflow_of(bridge: str) -> OpenFlowDriver:
+        openflow = loop.at(bridge).openflow
+        if not openflow.connected(bridge):  # The driver would wait for a session for several seconds.
+            raise Unreachable(f"bridge {bridge} has no OpenFlow session")
+        return openflow
+
+    probes = snapshot.last_pass.desired.next_hop_probes
+    replied, errors = probe_next_hops([probe for probe in probes if _can_send(probe)], openflow_of)
+    # An apply or a migration may have moved a next hop meanwhile. Its silence at the old port means nothing.
+    current = set(loop.current()[0].desired.next_hop_probes)
+    valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
+    return judge_next_hops(snapshot, valid, replied, errors)
+
+
+def _can_send(probe: NextHopProbe) -> bool:
+    return bool(probe.ofport or not probe.end)
+
+
+def judge_next_hops(
+    snapshot: HostSnapshot,
+    all_probes: Sequence[NextHopProbe],
+    replied: Collection[Address],
+    errors: Mapping[str, Unreachable],
+) -> Iterator[HealthView]:
+    """Return a view for each next hop of each router. `errors` has the bridges that could not be read."""
+    probes_by_hop: dict[tuple[Owner, Address], list[NextHopProbe]] = defaultdict(list)
+    for probe in all_probes:
+        if probe.owner.topology in snapshot.intent:
+            probes_by_hop[probe.owner, address_of(probe)].append(probe)
+    for (owner, address), probes in probes_by_hop.items():
+        probe, host = probes[0], snapshot.host
+        name = str((IPv4Address if probe.version == 4 else IPv6Address)(probe.address))
+        view = partial(HealthView, topology=owner.topology, entity=owner.entity, kind="next-hop", name=name)
+        error = next((errors[probe.bridge] for probe in probes if probe.bridge in errors), None)
+        if address in replied:
+            yield view(health=Health.OK)
+        elif error is not None:
+            yield view(
+                health=Health.UNKNOWN,
+                reason=(
+                    f"host {host} cannot probe next hop {name} in network {probe.network}: {error.message}"
+                ),
+                remedy=f"Check the switch: vswitchctl doctor --host {host}",
+                cause=f"observation:{host}:next-hop",
+                explained_by=(switch_cause(host),),
+            )
+        else:
+            topology = snapshot.intent[owner.topology].topology
+            yield view(
+                health=Health.DOWN,
+                reason=_symptom(probe, name, host),
+                remedy=_remedy(topology, probe, name),
+                cause=f"next-hop:{owner.topology}/{probe.network}:{name}",
+                explained_by=tuple(dict.fromkeys(_explanations(topology, probes, host))),
+                blocks=(Blockage(network=probe.network, next_hop=name),),
+            )
+
+
+def _symptom(probe: NextHopProbe, address: str, host: str) -> str:
+    if not _can_send(probe):
+        return f"next hop {address} in network {probe.network} is not connected to a bridge of host {host}"
+    if probe.version == 4:
+        return (
+            f"next hop {address} in network {probe.network} does not reply to ARP requests from host {host}"
+        )
+    return (
+        f"next hop {address} in network {probe.network} does not reply to neighbour solicitations from host "
+        f"{host}"
+    )
+
+
+def _is_behind_uplink(topology: Topology, probe: NextHopProbe) -> bool:
+    return isinstance(topology.nodes.get(probe.end), Uplink)
+
+
+def _remedy(topology: Topology, probe: NextHopProbe, address: str) -> str:
+    if not probe.end:
+        return (
+            f"Find the endpoint that has {address} in its 'allowed' list. Check that the endpoint is "
+            "running and that the address is configured on it."
+        )
+    if not _is_behind_uplink(topology, probe):
+        return (
+            f"Check that the endpoint with the address {address} is running and that the address is "
+            "configured on it."
+        )
+    if probe.mac:
+        mac = probe.mac.to_bytes(6).hex(":")
+        return (
+            f"Check that the router is running and is connected to network {probe.network}. The route "
+            f"expects the IP address {address} and the MAC address {mac}. If either address has changed, "
+            "correct the route."
+        )
+    return (
+        f"Check that the router with the address {address} runs and is connected to network "
+        f"{probe.network}. If its address has changed, correct the route."
+    )
+
+
+def _explanations(topology: Topology, probes: Sequence[NextHopProbe], host: str) -> Iterator[str]:
+    """Return the causes that would make a working next hop unreachable from this host."""
+    yield switch_cause(host)
+    for probe in probes:
+        if _is_behind_uplink(topology, probe):
+            yield from uplink_causes(topology, host, probe.end)
+        for source in () if probe.end else probe.sources:
+            node, _ = split_end(source.owner.entity.removeprefix("interfaces/"))
+            yield from host_causes(daemons(topology).get(node) or host)
+    yield vlan_cause(topology.name, probes[0].network)

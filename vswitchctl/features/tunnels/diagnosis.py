@@ -1,0 +1,140 @@
+"""Diagnose the tunnels of a host. The health monitor and doctor without a daemon share these functions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import ip_interface
+from typing import NamedTuple
+
+from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
+from vswitchctl.model.host_facts import Echo
+from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state import Device
+from vswitchctl.model.topology import Host
+
+
+class Diagnosis(NamedTuple):
+    """The reason and the remedy of a fault."""
+
+    reason: str
+    remedy: str
+
+
+def device_with(address: str | None, devices: Mapping[str, Device]) -> str:
+    """Return the device that has an address, or ''. An underlay bridge has only a copy of the address."""
+    if not address:
+        return ""
+    wanted = ip_interface(address).ip
+    names = [
+        name
+        for name, device in devices.items()
+        if any(ip_interface(interface).ip == wanted for interface in device.addresses)
+    ]
+    bridges = {underlay_bridge(name) for name in devices} if names else set()
+    return next((name for name in names if name not in bridges), "")
+
+
+def diagnose_own_end(
+    name: str, host: Host, devices: Mapping[str, Device], carrier: bool = True, userspace: bool = False
+) -> Diagnosis | None:
+    """Return the fault of a host's own tunnel endpoint, or None.
+
+    `carrier` is the state of the device that has the address. `userspace` is set if the tunnels are on the
+    userspace datapath.
+    """
+    if host.address is None or not devices:
+        return None
+    device = device_with(host.address, devices)
+    if host.underlay and host.underlay not in devices:
+        reason = f"the tunnels of host {name} are down: its underlay device {host.underlay} does not exist"
+        return Diagnosis(reason, LinkState.MISSING.remedy(host.underlay, name))
+    if not device:
+        device = host.underlay or "DEVICE"
+        remedy = f"On host {name}, run: ip address add {host.address} dev {device}; ip link set {device} up"
+        return Diagnosis(
+            f"the tunnels of host {name} are down: no device has the host's address {host.address}", remedy
+        )
+    if userspace and not devices[device].mac:
+        return Diagnosis(
+            (
+                f"the tunnels of host {name} are down: its address {host.address} is on {device}, which "
+                "is not an Ethernet device. The userspace datapath sends tunnel packets only through "
+                "Ethernet devices"
+            ),
+            f"Use the kernel's datapath on host {name}, or give the host an address on an Ethernet device.",
+        )
+    if devices[device].up and carrier:
+        return None
+    if devices[device].up:
+        state = LinkState.NO_CARRIER
+        reason = f"the tunnels of host {name} are down: its underlay device {device} has no carrier"
+    else:
+        state = LinkState.DISABLED
+        reason = f"the tunnels of host {name} are down: its underlay device {device} is administratively down"
+    return Diagnosis(reason, state.remedy(device, name))
+
+
+def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosis | None:
+    """Return the fault of a host with the userspace datapath whose address is not on its underlay device."""
+    if device == host.underlay:
+        return None
+    return Diagnosis(
+        (
+            f"the tunnels of host {name} are down: the host's address {host.address} is on device "
+            f"{device}, but the topology does not declare that device as 'underlay'. The userspace "
+            "datapath sends tunnel packets only through the 'underlay' device"
+        ),
+        f"Write 'underlay: {device}' for host {name} in the topology.",
+    )
+
+
+def diagnose_dead_tunnel(
+    own: str, peer: str, address: str, udp_port: int, device: str, echo: Echo | None
+) -> Diagnosis:
+    """Return the likely cause of a tunnel that BFD reports as down.
+
+    `own` and `peer` are texts such as 'host hv1'. `echo` is None if the peer's address was not pinged.
+    """
+    through = f" through {device}" if device else ""
+    if echo is not None and echo.answers:
+        return Diagnosis(
+            (
+                f"the tunnel from {own} to {peer} is down: BFD packets in the tunnel get no reply, "
+                f"although the address {address} replies to pings{through}"
+            ),
+            (
+                f"Allow UDP port {udp_port} in the firewalls at both ends of the tunnel. Then run "
+                "'vswitchctl doctor' on both hosts."
+            ),
+        )
+    return Diagnosis(
+        f"the tunnel from {own} to {peer} is down: the address {address} does not reply to BFD"
+        if echo is None
+        else (
+            f"the tunnel from {own} to {peer} is down: the address {address} replies neither to BFD nor to "
+            f"pings{through}"
+        ),
+        f"Check that {peer} runs and has the address {address}. Then check the cables, switches and "
+        "firewalls on the path.",
+    )
+
+
+def diagnose_mtu(own: str, peer: str, mtu: int, echo: Echo | None) -> Diagnosis | None:
+    """Return the fault of a path that passes small pings but not full-sized pings, or None."""
+    if echo is None or echo.whole or not echo.answers:
+        return None
+    measured = (
+        f"only packets of up to {echo.largest} bytes pass through"
+        if echo.largest
+        else "large packets are lost"
+    )
+    return Diagnosis(
+        (
+            f"the underlay MTU between {own} and {peer} is too small ({measured}). The topology "
+            f"expects an MTU of {mtu} bytes"
+        ),
+        (
+            f"Set an MTU of at least {mtu} bytes on every device along the path, or lower the 'mtu' "
+            "value of the hosts in the topology."
+        ),
+    )

@@ -1,0 +1,100 @@
+"""Check the underlay to other hosts: whether tunnels work, and the path MTU is what the file says."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from vswitchctl.features.tunnels.diagnosis import (
+    Diagnosis,
+    device_with,
+    diagnose_dead_tunnel,
+    diagnose_mtu,
+    diagnose_own_end,
+)
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.placement import placement, tunnel_addresses, tunnel_ends
+from vswitchctl.model.topology import Topology
+from vswitchctl.plurals import counted
+
+MTU_CHECK: Final = "MTU between hosts"
+
+
+def sizes(intent: Intent, host: str) -> Mapping[str, int]:
+    """Address of each host that tunnels lead to from here -> octets of the largest packets that go there."""
+    mtus: dict[str, int] = {}
+    for stored in intent.values():
+        for _, address, mtu in _ways(stored.topology, host):
+            mtus[address] = max(mtu, mtus.get(address, 0))
+    return mtus
+
+
+def _ways(topology: Topology, host: str) -> Iterator[tuple[str, str, int]]:
+    """(host, its address, path MTU by the file)."""
+    hosts, addresses = placement(topology), tunnel_addresses(topology)
+    ends = {hosts.get(end.bridge, "") for end in tunnel_ends(topology)} & topology.hosts.keys()
+    if host in ends:
+        for other in sorted(ends - {host}):
+            if other in addresses:
+                yield other, addresses[other], min(topology.hosts[end_host].mtu for end_host in (host, other))
+
+
+def findings(facts: HostFacts) -> Iterator[FindingView]:
+    """Return the results for a host whose daemon is not running.
+
+    A running daemon gets these results from its health monitor.
+    """
+    full_sized = 0
+    for stored in facts.intent.values():
+        paths = tuple(_ways(stored.topology, facts.host))
+        if not paths:
+            continue
+        own_fault = diagnose_own_end(facts.host, stored.topology.hosts[facts.host], facts.devices)
+        if own_fault is not None:
+            yield _error(stored, facts.host, "tunnels", own_fault)
+            continue
+        for peer, address, mtu in paths:
+            echo = facts.echoes.get(address)
+            if fault := _dead_tunnel(stored, facts, peer, address):
+                yield _error(stored, peer, "tunnels", fault)
+            elif fault := diagnose_mtu(f"host {facts.host}", f"host {peer}", mtu, echo):
+                yield _error(stored, peer, MTU_CHECK, fault)
+            elif echo is not None and echo.whole:
+                full_sized += 1
+            elif echo is not None:  # Without a daemon, the recorded state of the tunnels may be outdated.
+                fault = Diagnosis(
+                    f"host {peer} does not reply to pings at {address}",
+                    "Check that the host runs, and that its firewall allows pings.",
+                )
+                yield _error(stored, peer, MTU_CHECK, fault).model_copy(update={"level": "warning"})
+    if full_sized:
+        found = f"full-sized packets reach {counted(full_sized, 'other host')}"
+        yield FindingView(area="paths", check=MTU_CHECK, level="ok", found=found)
+
+
+def _dead_tunnel(stored: Stored, facts: HostFacts, peer: str, address: str) -> Diagnosis | None:
+    """Return the diagnosis of the tunnels to a host if a daemon has reported them as failed."""
+    places = placement(stored.topology)
+    dead = [pair for pair in sorted(stored.failed) if set(map(places.get, pair)) == {facts.host, peer}]
+    ports = [end.port for end in tunnel_ends(stored.topology) if dead and end.bridge in dead[0]]
+    if not ports:
+        return None
+    device = device_with(stored.topology.hosts[facts.host].address, facts.devices)
+    echo = facts.echoes.get(address)
+    return diagnose_dead_tunnel(f"host {facts.host}", f"host {peer}", address, min(ports), device, echo)
+
+
+def _error(stored: Stored, host: str, check: str, fault: Diagnosis) -> FindingView:
+    entity = f"hosts/{host}"
+    return FindingView(
+        area="paths",
+        check=check,
+        level="error",
+        found=fault.reason,
+        remedy=fault.remedy,
+        topology=stored.topology.name,
+        entity=entity,
+        source=stored.source(entity),
+    )

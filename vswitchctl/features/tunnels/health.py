@@ -1,0 +1,242 @@
+"""Observe tunnels by their BFD state, and the underlay by pings of full size."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from ipaddress import ip_address
+from typing import Final
+
+from vswitchctl.drivers.echo import echoes
+from vswitchctl.drivers.netlink.link_state import read_link_states
+from vswitchctl.features.tunnels.diagnosis import (
+    Diagnosis,
+    device_with,
+    diagnose_dead_tunnel,
+    diagnose_mtu,
+    diagnose_own_end,
+    diagnose_undeclared_underlay,
+)
+from vswitchctl.health.observer import HostSnapshot
+from vswitchctl.health.underlay.layout import Layout, Layouts, describe_place
+from vswitchctl.health.underlay.switch_state import read_switch
+from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.model.host_facts import Echo
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.placement import is_switch
+from vswitchctl.model.state import ObservedOvs, PortKey
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.time_scale import scaled
+from vswitchctl.topology.mtu import OVERHEAD
+
+MTU_CAUSE: Final = "underlay-mtu"
+"""One device with a small MTU affects many pairs of hosts, so all such faults are one problem."""
+
+LATE_PEER_TIMEOUT: Final = scaled(2.0)
+"""An observation waits this many seconds for a new tunnel whose peer may have applied the topology late."""
+
+LATE_PEER_INTERVAL: Final = scaled(0.1)
+
+
+@dataclass(slots=True)
+class TunnelGroup:
+    """The tunnels of one topology from this host, or from a remote switch, to one peer.
+
+    `failed` holds the ports that BFD reports as down. `starting` holds the ports that have never been up. A
+    port is in both lists if it did not come up in time. `is_known` is False if the switch reported no state.
+    """
+
+    stored: Stored
+    layout: Layout
+    place: str
+    peer: str
+    udp_port: int = 0
+    ports: list[PortKey] = field(default_factory=list)
+    failed: list[PortKey] = field(default_factory=list)
+    starting: list[PortKey] = field(default_factory=list)
+    is_known: bool = True
+    own_fault: Diagnosis | None = None
+    device: str = ""
+
+    @property
+    def address(self) -> str:
+        return self.layout.addresses[self.peer]
+
+    @property
+    def mtu(self) -> int:
+        """Return the size of the packets that the underlay must carry, or 0 for a remote switch."""
+        hosts = self.stored.topology.hosts
+        ends = self.place, self.peer
+        return min(hosts[end].mtu for end in ends) if all(end in hosts for end in ends) else 0
+
+    def read_bfd(self, ovs: ObservedOvs | None, overdue: Collection[PortKey]) -> None:
+        """Set the state of the ports. `overdue` holds the ports that the reconcile loop counts as failed."""
+        self.is_known = ovs is not None
+        down = {} if ovs is None else {port: ovs.down[port] for port in self.ports if port in ovs.down}
+        self.failed = [port for port, has_worked in down.items() if has_worked or port in overdue]
+        self.starting = [port for port, has_worked in down.items() if not has_worked]
+
+
+class TunnelObserver:
+    """Observes the tunnels of this host and of the remote switches that it manages."""
+
+    def __init__(self, loop: Loop, layouts: Layouts) -> None:
+        self._loop, self._layouts = loop, layouts
+
+    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+        groups, began = self._groups(snapshot), time.monotonic()
+        sizes: dict[str, int] = {}
+        for group in groups:
+            if group.place == snapshot.host and group.mtu:
+                sizes[group.address] = max(group.mtu, sizes.get(group.address, 0))
+        replies = echoes(sizes) if sizes else {}
+        self._read_bfd(groups)
+        while _may_come_up(groups, replies) and time.monotonic() < began + LATE_PEER_TIMEOUT:
+            time.sleep(LATE_PEER_INTERVAL)
+            self._read_bfd(groups)
+        suspects = [group for group in groups if group.failed or group.starting]
+        self._check_own_ends(snapshot, [group for group in suspects if group.place == snapshot.host])
+        return judge_tunnels(snapshot.host, groups, replies)
+
+    def _groups(self, snapshot: HostSnapshot) -> list[TunnelGroup]:
+        desired = snapshot.last_pass.desired
+        layouts = {stored.topology.name: (stored, layout) for stored, layout in self._layouts.of(snapshot)}
+        groups: dict[tuple[str, str, str], TunnelGroup] = {}
+        for port, (topology, a, b) in sorted(desired.tunnels.items()):
+            spec = desired.ovs.ports.get(port)
+            if topology not in layouts or spec is None or spec.tunnel is None:
+                continue
+            stored, layout = layouts[topology]
+            place, peer = layout.places.get(port.bridge), layout.places.get(b if a == port.bridge else a)
+            if place and peer and peer in layout.addresses:  # The last pass may be of an older generation.
+                group = TunnelGroup(stored, layout, place, peer, spec.tunnel.port)
+                groups.setdefault((topology, place, peer), group).ports.append(port)
+        return list(groups.values())
+
+    def _read_bfd(self, groups: Sequence[TunnelGroup]) -> None:
+        switches: dict[str, ObservedOvs | None] = {}
+        for group in groups:
+            if group.place not in switches:
+                switches[group.place] = read_switch(self._loop, group.stored, group.place)
+            group.read_bfd(switches[group.place], self._loop.failed_ports)
+
+    def _check_own_ends(self, snapshot: HostSnapshot, groups: Sequence[TunnelGroup]) -> None:
+        devices = self._loop.netlink.read().addressed if groups else {}
+        bridges = snapshot.last_pass.desired.ovs.bridges
+        results: dict[tuple[str, bool], tuple[str, Diagnosis | None]] = {}
+        for group in groups:
+            topology = group.stored.topology
+            userspace = any(bridges[port.bridge].datapath_type == "netdev" for port in group.ports)
+            if (topology.name, userspace) not in results:
+                host = topology.hosts[snapshot.host]
+                device = device_with(host.address, devices)
+                carrier = not device or read_link_states([device])[device] is LinkState.UP
+                fault = diagnose_own_end(snapshot.host, host, devices, carrier, userspace)
+                results[topology.name, userspace] = device, fault
+            group.device, group.own_fault = results[topology.name, userspace]
+            if userspace and group.failed and group.device and group.own_fault is None:
+                host = topology.hosts[snapshot.host]
+                group.own_fault = diagnose_undeclared_underlay(snapshot.host, host, group.device)
+
+
+def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]) -> bool:
+    """Check whether a tunnel that has never worked counts as failed, although its peer replies to pings."""
+    return any(
+        not set(group.failed).isdisjoint(group.starting)
+        and group.address in replies
+        and replies[group.address].answers
+        for group in groups
+    )
+
+
+def underlay_cause(place: str) -> str:
+    """Return the cause of all faults that follow from a host that reaches no other host by its tunnels."""
+    return f"underlay:{place}"
+
+
+def judge_tunnels(
+    host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]
+) -> Iterator[HealthView]:
+    """Return one view for each group. `replies` has the results of this host's pings by address."""
+    by_place = defaultdict[str, list[TunnelGroup]](list)
+    for group in groups:
+        by_place[group.place].append(group)
+    for place, own_groups in by_place.items():
+        has_many_peers = len({group.peer for group in own_groups}) > 1
+        is_cut_off = has_many_peers and all(group.failed for group in own_groups)
+        for group in own_groups:
+            yield _judge(host, group, replies.get(group.address) if place == host else None, is_cut_off)
+
+
+def _judge(host: str, group: TunnelGroup, echo: Echo | None, is_cut_off: bool) -> HealthView:
+    own, peer = describe_place(group.place), describe_place(group.peer)
+    view = partial(
+        HealthView,
+        topology=group.stored.topology.name,
+        entity=f"hosts/{host if is_switch(group.peer) else group.peer}",
+        kind="tunnel",
+        name=group.peer if group.place == host else f"{group.place} to {group.peer}",
+        ports=tuple(port.name for port in group.ports),
+    )
+    if group.own_fault is not None:
+        return view(
+            entity=f"hosts/{host}",
+            health=Health.DOWN,
+            reason=group.own_fault.reason,
+            remedy=group.own_fault.remedy,
+            cause=underlay_cause(host),
+            explained_by=_uplink_causes(group, host),
+            blocks=_blocks([*group.failed, *group.starting]),
+        )
+    if group.failed:
+        reason, remedy = diagnose_dead_tunnel(own, peer, group.address, group.udp_port, group.device, echo)
+        if is_cut_off:
+            reason = (
+                f"{own} cannot reach any other host through its tunnels. One of the tunnels has this fault: "
+                f"{reason}"
+            )
+            remedy = f"Check the cable, the switch port and the firewall of {own}. {remedy}"
+        ends = sorted((group.place, group.peer))
+        return view(
+            health=Health.DOWN,
+            reason=reason,
+            remedy=remedy,
+            cause=underlay_cause(group.place) if is_cut_off else f"tunnel:{ends[0]}:{ends[1]}",
+            explained_by=(
+                *(host_cause(group.peer), switch_cause(group.peer), switch_cause(group.place)),
+                *(*_uplink_causes(group, group.peer), *_uplink_causes(group, group.place)),
+                underlay_cause(group.peer),
+                *([] if is_cut_off else [underlay_cause(group.place)]),
+            ),
+            blocks=_blocks(group.failed),
+        )
+    if echo is not None and echo.largest < group.mtu and (fault := diagnose_mtu(own, peer, group.mtu, echo)):
+        inner_size = max(1, echo.largest - OVERHEAD[ip_address(group.address).version])
+        blocks = _blocks(group.ports, inner_size)
+        return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
+    if group.starting or not group.is_known:
+        if group.starting:
+            return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} is starting")
+        return view(health=Health.UNCHECKED, reason=f"the tunnel from {own} to {peer} has no BFD state")
+    return view(health=Health.OK)
+
+
+def _blocks(ports: Sequence[PortKey], larger_than: int = 0) -> tuple[Blockage, ...]:
+    return tuple(
+        Blockage(bridge=port.bridge, port=port.name, larger_than=larger_than) for port in dict.fromkeys(ports)
+    )
+
+
+def _uplink_causes(group: TunnelGroup, place: str) -> tuple[str, ...]:
+    """Return the causes of the uplinks whose devices also carry the tunnels of a host."""
+    host = group.stored.topology.hosts.get(place)
+    underlay = None if host is None else host.underlay
+    return tuple(
+        uplink.cause
+        for uplink in group.layout.uplinks.values()
+        if uplink.place == place and (uplink.node.shared_with_host or underlay in uplink.node.interfaces)
+    )
