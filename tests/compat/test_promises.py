@@ -25,10 +25,10 @@ from tests.support.daemon.stack import PATIENCE
 from vswitchctl.api.app import create_app
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app
+from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.settings import PREFIX, Settings
-from vswitchctl.telemetry import metric_families
 from vswitchctl.topology.load import load
 from vswitchctl.topology.schema import json_schema
 

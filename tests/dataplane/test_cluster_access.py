@@ -19,7 +19,7 @@ from tests.support.database.clients import SECONDS, Client, lans
 from tests.support.database.cluster_hosts import Host, Site, hosts
 from tests.support.samples.migration_records import record
 from tests.support.switch.instances import run
-from vswitchctl.doctor.collect import database_facts
+from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.reporter import Reporter

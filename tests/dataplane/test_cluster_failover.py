@@ -16,7 +16,7 @@ from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from vswitchctl.cluster.faults import Fault, faults
 from vswitchctl.cluster.quorum import has_lost_quorum
-from vswitchctl.doctor.collect import database_facts
+from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import TIMEOUT_SECONDS
 from vswitchctl.intent.server import DATABASE

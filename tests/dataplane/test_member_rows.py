@@ -13,6 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.daemon.stack import PATIENCE
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
 from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.intent.database import IntentDatabase
@@ -20,7 +21,6 @@ from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.intent import PolicyChange
 from vswitchctl.model.members import JoiningNic
 from vswitchctl.model.topology import Topology, Vm
-from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.load import load_text
 
 pytestmark = pytest.mark.default

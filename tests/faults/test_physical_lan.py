@@ -11,7 +11,7 @@ from tests.support.lab.fault_table import BrokenPath, Fault, check_fault, read_s
 from tests.support.lab.labs import Lab
 from tests.support.lab.switch_ports import drop_everything, drop_vlan, on_switch, pass_everything
 from tests.support.scenarios.bonds import LAG
-from vswitchctl.health.monitor import CACHE_INTERVAL
+from vswitchctl.diagnostics.health.monitor import CACHE_INTERVAL
 
 pytestmark = pytest.mark.alone
 

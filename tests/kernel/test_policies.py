@@ -11,14 +11,14 @@ from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
 from vswitchctl.cli.common.client import Client
 from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.probe_traffic import asks, probe_traffic
+from vswitchctl.diagnostics.verification.reachability import first_addresses
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.views import OperationState
 from vswitchctl.time_scale import scaled
-from vswitchctl.verification.expected_matrix import Implied
-from vswitchctl.verification.probe_traffic import asks, probe_traffic
-from vswitchctl.verification.reachability import first_addresses
 
 pytestmark = pytest.mark.zones
 

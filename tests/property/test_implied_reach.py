@@ -13,9 +13,9 @@ from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.diagnostics.verification.expected_matrix import Implied, Why
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Topology
-from vswitchctl.verification.expected_matrix import Implied, Why
 
 FEW, MANY = (
     settings(max_examples=number, deadline=None, suppress_health_check=[HealthCheck.too_slow])

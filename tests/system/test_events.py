@@ -21,7 +21,7 @@ from tests.support.paths import ROOT
 from tests.support.printed_lines import Lines
 from tests.support.scenarios.bonds import DEVICES, bonded
 from tests.support.scenarios.reject import told
-from vswitchctl.telemetry.metric_families import (
+from vswitchctl.diagnostics.telemetry.metric_families import (
     DHCP_UP,
     FAMILIES,
     NAT_BYTES,

@@ -12,15 +12,15 @@ import pytest
 from tests.support.daemon.stack import Stack, pings, run, running, until, until_addressed
 from tests.support.daemon.traces import traced
 from tests.support.traffic.background_ping import pinging
+from vswitchctl.diagnostics.tracing.entry import find_sender
+from vswitchctl.diagnostics.tracing.hosts import names_of
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views import BridgeView, PortView
 from vswitchctl.pipeline.tables import NEXT_HOP_LEARNED
-from vswitchctl.tracing.entry import find_sender
-from vswitchctl.tracing.hosts import names_of
-from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.path import Walker
 
 TOPOLOGY = """
 name: office

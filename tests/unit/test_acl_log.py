@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.samples.acl_lan import lan
+from vswitchctl.diagnostics.telemetry.journal import KEPT_OF_ACLS
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.acl.packet_log import AclLog, line_text
 from vswitchctl.model.intent import Intent, Stored
@@ -19,7 +20,6 @@ from vswitchctl.model.state import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import Opcode, PacketIn
-from vswitchctl.telemetry.journal import KEPT_OF_ACLS
 
 MACS = bytes.fromhex("020000000002020000000001")
 UDP4 = MACS + bytes.fromhex("08004500001c0001000040110000 0a000001 0a000002 9c400035 00080000")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.support.samples.acl_lan import lan
-from vswitchctl.inventory.ports import acl_views, rule_words
+from vswitchctl.diagnostics.inventory.ports import acl_views, rule_words
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.state import Owner

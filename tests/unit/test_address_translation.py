@@ -8,6 +8,10 @@ import pytest
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.packet import next_mac
+from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.outside import outside_changes, outside_ways
 from vswitchctl.features.nat.trace import Translation, asked_for, of_entry, translated, undone
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.nat import Forward, pool_range
@@ -16,10 +20,6 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import L2_LOOKUP, NAT_IN, NAT_OUT, ROUTE
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.nat import behind, outer_addresses
-from vswitchctl.tracing.entry import Sender
-from vswitchctl.tracing.packet import next_mac
-from vswitchctl.verification.expected_matrix import Implied
-from vswitchctl.verification.outside import outside_changes, outside_ways
 
 
 def flows(table: int, text: str = POOL) -> list[str]:

@@ -13,7 +13,7 @@ import pytest
 from tests.support.samples.host_facts import healthy
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
-from vswitchctl.doctor import findings
+from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.drivers.ovsdb.bonds import without_link
 from vswitchctl.intent.allocation import claims
 from vswitchctl.model.bond import BondMember, BondState

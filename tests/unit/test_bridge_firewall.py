@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from vswitchctl.diagnostics.tracing import bridge_firewall
+from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.trace import TraceView, Way
-from vswitchctl.tracing import bridge_firewall
-from vswitchctl.tracing.entry import Sender
 
 
 def topology(host: str) -> Topology:

@@ -11,6 +11,8 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, document
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.verify_text import isolation_lines
+from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.trace import Hop
@@ -24,8 +26,6 @@ from vswitchctl.model.verify import (
     VerifyView,
 )
 from vswitchctl.model.views import ImpactView
-from vswitchctl.verification.expected_matrix import Implied
-from vswitchctl.verification.view import matrix_views
 
 HOP = Hop(bridge="br", table="classify", priority=65535, match="ip", words="IPv4 → drop")
 HOLDS = IsolationView(tenant="red", other="blue", status="holds", traces=12, pairs=4)

@@ -9,6 +9,9 @@ import pytest
 
 from tests.support.samples.acl_lan import lan
 from tests.support.simulation.compiled import allocated, compiled_with_ports
+from vswitchctl.diagnostics.telemetry.derive_events import MOST, derive_events, folded
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.model.domains import Domain, ObservedDomains
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.flow import cookie
@@ -25,9 +28,6 @@ from vswitchctl.model.state import (
 from vswitchctl.pipeline.cookies import without_rule
 from vswitchctl.reconcile.drift import Drift, find_drift
 from vswitchctl.reconcile.passes import Delta, Doings, Outcome, Pass
-from vswitchctl.telemetry.derive_events import MOST, derive_events, folded
-from vswitchctl.telemetry.journal import Journal
-from vswitchctl.telemetry.recorder import Recorder
 
 RULES = [{"direction": "in", "action": "allow"}, {"direction": "in", "action": "deny"}]
 LINK = Owner("lan", "links/br--e0:i")

@@ -7,19 +7,19 @@ from typing import Any
 import pytest
 
 from tests.support.samples.dropped_packets import entered, names
-from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.trace import LiveQuery
-from vswitchctl.pipeline.datapath_text import Megaflow
-from vswitchctl.pipeline.trace_text import Traced, TraceStep
-from vswitchctl.tracing.entry import sender_at
-from vswitchctl.tracing.live_drops import (
+from vswitchctl.diagnostics.tracing.entry import sender_at
+from vswitchctl.diagnostics.tracing.live_drops import (
     INTERVAL,
     Growth,
     PreviousDump,
     headers_of_drop,
     is_for_no_other,
 )
-from vswitchctl.tracing.live_filter import LiveFilter
+from vswitchctl.diagnostics.tracing.live_filter import LiveFilter
+from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.trace import LiveQuery
+from vswitchctl.pipeline.datapath_text import Megaflow
+from vswitchctl.pipeline.trace_text import Traced, TraceStep
 
 DATAPATH = {("netdev", 11): ("br-a", "a-if", 1), ("netdev", 13): ("br-a", "lan-if", 3)}
 

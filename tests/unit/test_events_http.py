@@ -12,8 +12,8 @@ import httpx
 import pytest
 
 from tests.support.api.served_api import DEADLINE, Served, http_client
+from vswitchctl.diagnostics.telemetry.journal import KEPT
 from vswitchctl.model.events import EventKind, NewEvent
-from vswitchctl.telemetry.journal import KEPT
 
 
 def plugged(topology: str = "pair", port: str = "p1") -> NewEvent:

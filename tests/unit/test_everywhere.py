@@ -11,8 +11,8 @@ from vswitchctl.model.hosts import Report
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views import OperationState, OperationView
-from vswitchctl.operations.cluster import Everywhere, Reports
-from vswitchctl.operations.local import Operations
+from vswitchctl.planning.cluster_progress import Everywhere, Reports
+from vswitchctl.planning.progress import Operations
 
 DONE, RUNNING, FAILED = OperationState.DONE, OperationState.RUNNING, OperationState.FAILED
 

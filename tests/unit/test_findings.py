@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from tests.support.samples.host_facts import BRIDGE, CERTIFICATE, healthy, stored, topology
 from tests.support.samples.nat_pool import POOL
-from vswitchctl.doctor import findings
-from vswitchctl.doctor.host_facts import absent_addresses
-from vswitchctl.doctor.paths import needs_of
+from vswitchctl.diagnostics.doctor import findings
+from vswitchctl.diagnostics.doctor.host_facts import absent_addresses
+from vswitchctl.diagnostics.doctor.paths import needs_of
 from vswitchctl.model.cluster import ClusterView, MemberView
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.domains import VifKey

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from vswitchctl.diagnostics.flows.would_match import known_fields, would_match
 from vswitchctl.errors import UserError
-from vswitchctl.flows.would_match import known_fields, would_match
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import NETWORK

@@ -10,10 +10,17 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.samples.compiled_example import compiled
 from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.diagnostics.flows.dump import FlowReads
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.query import (
+    FlowViewer,
+    FoundFlow,
+    Selection,
+    counted,
+    differences,
+    in_order,
+)
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.flows.dump import FlowReads
-from vswitchctl.flows.names import HostNames
-from vswitchctl.flows.query import FlowViewer, FoundFlow, Selection, counted, differences, in_order
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.intent import Stored

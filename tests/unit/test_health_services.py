@@ -5,12 +5,17 @@ from dataclasses import replace
 import pytest
 from os_ken.lib.packet import arp, icmpv6, ipv6, packet, vlan
 
+from vswitchctl.diagnostics.health.services.libvirt import needs_libvirt
+from vswitchctl.diagnostics.health.services.vm_expectations import expected_interfaces
+from vswitchctl.diagnostics.health.services.vm_history import VmHistory
+from vswitchctl.diagnostics.health.services.vm_verdicts import (
+    judge_absent_vm,
+    judge_addresses,
+    judge_mtu,
+    judge_nic,
+)
 from vswitchctl.drivers.vm_probe import frames
 from vswitchctl.features.libvirt_networks.health import judge_ranges, range_cause
-from vswitchctl.health.services.libvirt import needs_libvirt
-from vswitchctl.health.services.vm_expectations import expected_interfaces
-from vswitchctl.health.services.vm_history import VmHistory
-from vswitchctl.health.services.vm_verdicts import judge_absent_vm, judge_addresses, judge_mtu, judge_nic
 from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.health import Health
 from vswitchctl.model.intent import Stored

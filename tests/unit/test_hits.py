@@ -7,8 +7,8 @@ from typing import NamedTuple
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.flows.packet_hits import hits
-from vswitchctl.flows.would_match import known_fields
+from vswitchctl.diagnostics.flows.packet_hits import hits
+from vswitchctl.diagnostics.flows.would_match import known_fields
 from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import conjunction

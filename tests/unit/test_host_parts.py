@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
-from vswitchctl.inventory.declared import DeclaredService
 from vswitchctl.model.hosts import Question, Report, StoredHost
 from vswitchctl.model.intent import Intent, Stored, Unconfirmed
 from vswitchctl.model.state import Owner

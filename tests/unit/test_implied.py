@@ -7,11 +7,17 @@ from typing import Any
 import pytest
 
 from tests.support.samples.endpoint_pair import pair, rule
+from vswitchctl.diagnostics.verification.expected_matrix import (
+    Implied,
+    Why,
+    deciding_entity,
+    ends_of,
+    in_words,
+)
+from vswitchctl.diagnostics.verification.sample import chosen
+from vswitchctl.diagnostics.verification.view import surprises
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
-from vswitchctl.verification.expected_matrix import Implied, Why, deciding_entity, ends_of, in_words
-from vswitchctl.verification.sample import chosen
-from vswitchctl.verification.view import surprises
 
 
 def why(topology: Topology, source: str = "a:eth0", to: str = "b:eth0", name: str = "icmp") -> Why:

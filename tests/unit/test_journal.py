@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.model.events import EventFilter, EventKind, EventView, NewEvent
-from vswitchctl.telemetry.journal import Journal
 
 PLUGGED = NewEvent(EventKind.PORT_PLUGGED, "a port was plugged", "t", "links/a--b", {"port": "p"})
 FOUND = NewEvent(EventKind.DRIFT_FOUND, "it drifted", "t", "nodes/a")

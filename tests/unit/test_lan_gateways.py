@@ -14,6 +14,7 @@ from tests.support.simulation.compiled import allocated
 from tests.support.simulation.flow_tables import Frame
 from tests.support.simulation.physical_switch import SiteFabric
 from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.diagnostics.telemetry.derive_events import derive_events
 from vswitchctl.features.lan.gateway_hosts import MAX_ANSWERING, lan_gateways, mark
 from vswitchctl.features.lan.stopped_standbys import stopped
 from vswitchctl.model.events import EventKind
@@ -21,7 +22,6 @@ from vswitchctl.model.state import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.reconcile.passes import Doings, Pass
-from vswitchctl.telemetry.derive_events import derive_events
 from vswitchctl.topology.graph import wires
 from vswitchctl.topology.load import load
 from vswitchctl.topology.validate import validate

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.paths import TOPOLOGIES
 from tests.support.simulation.compiled import allocated
-from vswitchctl.flows.physical_lans import LanPaths
+from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.topology.load import load
 
 TOPOLOGY = load(TOPOLOGIES / "site.yaml").require()

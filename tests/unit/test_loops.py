@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from tests.support.samples.learned_macs import INTENT, MAC, seen
+from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import PROBE_INTERVAL, findings, probe_mac
 from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.events import EventKind
-from vswitchctl.telemetry.duplicate_events import DuplicateEvents
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.journal import Journal
 
 
 def learned(mac: str = MAC, age: float = 1.0) -> MacView:

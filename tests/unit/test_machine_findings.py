@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.doctor.machines import findings
+from vswitchctl.diagnostics.doctor.machines import findings
 from vswitchctl.model.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology

@@ -19,17 +19,17 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.api.served_api import DEADLINE, Served, document
 from tests.support.samples.acl_lan import lan
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.telemetry.counts import Tenants, since, top
+from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES, table
+from vswitchctl.diagnostics.telemetry.rates import FRESH, CounterReads
+from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.errors import Unreachable
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.counters import BridgeCounts, PortCounts
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import link_name
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.telemetry.counts import Tenants, since, top
-from vswitchctl.telemetry.metric_families import FAMILIES, table
-from vswitchctl.telemetry.rates import FRESH, CounterReads
-from vswitchctl.telemetry.sums import Sums
 
 ROOT = Path(__file__).parents[2]
 RULES = [{"direction": "in", "action": "allow"}, {"direction": "in", "action": "deny"}]

@@ -8,6 +8,8 @@ from dataclasses import replace
 
 from tests.support.samples.connections import BACK, THERE
 from tests.support.simulation.migration_world import HOSTS, World
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
 from vswitchctl.migration.history import KEPT, REFUSED, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
@@ -15,8 +17,6 @@ from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.events import EventKind
 from vswitchctl.model.migrations import Departure, MigrationView, Outcome, Phase, Step
 from vswitchctl.model.moves import Move
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.journal import Journal
 
 CONNECTIONS = tuple(Connection("tcp", THERE._replace(source_port=port), BACK) for port in range(5))
 DB = "t", "db"

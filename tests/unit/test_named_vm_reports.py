@@ -8,8 +8,8 @@ import pytest
 from tests.support.samples.named_vms import edited_text, member, named
 from vswitchctl.cli.common.plain_client import Answer
 from vswitchctl.cli.plan import show_plan
+from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
-from vswitchctl.health.problems import group_faults
 from vswitchctl.model.health import Health
 from vswitchctl.model.views import PlanView
 from vswitchctl.planning.declared.view import declared_plan

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated
+from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import Seen
 from vswitchctl.features.nat.counters import by_router
 from vswitchctl.features.nat.exhausted_ports import LASTING, ExhaustedPorts
@@ -12,9 +15,6 @@ from vswitchctl.model.events import EventKind
 from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state import Owner
 from vswitchctl.pipeline.cookies import cookie, shown_rule
-from vswitchctl.telemetry.duplicate_events import DuplicateEvents
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.load import load_text
 
 EDGE = Owner("pool", "routers/edge")

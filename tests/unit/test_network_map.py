@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.support.api.memory_service import MemoryService, Stored
-from vswitchctl.inventory.network_map import network_map
+from vswitchctl.diagnostics.inventory.network_map import network_map
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 

@@ -14,13 +14,13 @@ from anyio import CapacityLimiter
 
 from tests.support.samples.passes import Passes, outcome
 from vswitchctl.api.operations import wait_for_end
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import NotFound
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.views import OperationState, OperationView
-from vswitchctl.operations.cluster import Everywhere
-from vswitchctl.operations.local import KEPT, Operations
+from vswitchctl.planning.cluster_progress import Everywhere
+from vswitchctl.planning.progress import KEPT, Operations
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep
-from vswitchctl.telemetry.journal import Journal
 
 
 @pytest.fixture

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import pytest
 
+from vswitchctl.diagnostics.flows.packet_fields import (
+    LONGEST,
+    compatible,
+    headers_of,
+    known_of,
+    protocol_word,
+)
+from vswitchctl.diagnostics.flows.would_match import known_fields
+from vswitchctl.diagnostics.tracing.connection_state import state_of
+from vswitchctl.diagnostics.tracing.conntrack_entries import of_connection
 from vswitchctl.errors import UserError
-from vswitchctl.flows.packet_fields import LONGEST, compatible, headers_of, known_of, protocol_word
-from vswitchctl.flows.would_match import known_fields
 from vswitchctl.pipeline.trace_text import headers
-from vswitchctl.tracing.connection_state import state_of
-from vswitchctl.tracing.conntrack_entries import of_connection
 
 
 @pytest.mark.parametrize(

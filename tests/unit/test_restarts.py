@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.processes.restart_log import KEPT, RestartLog
 from vswitchctl.drivers.processes.supervisor import MAX_BACKOFF, backoff
 from vswitchctl.model.restarts import LATELY_SECONDS, Restart, restart_problems
 from vswitchctl.reconcile.passes import Doings, Pass
-from vswitchctl.telemetry.journal import Journal
-from vswitchctl.telemetry.restarts import RestartEvents
 
 NOW = 1e9
 

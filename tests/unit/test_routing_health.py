@@ -4,6 +4,9 @@ import pytest
 
 from tests.support.paths import TOPOLOGIES
 from tests.support.samples.nat_pool import POOL
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.other_hosts import missing_host
+from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.gateway_layout import gateways_of
 from vswitchctl.features.lan.health_gateways import judge_gateway
@@ -11,9 +14,6 @@ from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRou
 from vswitchctl.features.nat.health import RETRY_INTERVAL, NatJudge, NatUsage
 from vswitchctl.features.routing.health import judge_next_hops
 from vswitchctl.features.routing.next_hop_prober import address_of
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.other_hosts import missing_host
-from vswitchctl.health.problems import group_faults
 from vswitchctl.model.health import Blockage, Health, HealthView, switch_cause, uplink_cause
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.nat import EXHAUSTED_RULE

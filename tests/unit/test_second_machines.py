@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from tests.support.samples.learned_macs import INTENT, MAC, seen
+from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.features.port_security.duplicate_macs import duplicates, findings
 from vswitchctl.model.events import EventKind
-from vswitchctl.telemetry.duplicate_events import DuplicateEvents
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.journal import Journal
 
 
 def test_only_a_declared_mac_at_another_port_is_a_second_machine_s() -> None:

@@ -15,8 +15,8 @@ from vswitchctl.cli.show.catalog import CATALOG
 from vswitchctl.cli.show.commands import COMMANDS
 from vswitchctl.cli.show.leases import lease_state
 from vswitchctl.cli.show.nouns import SPELLINGS
+from vswitchctl.diagnostics.inventory.address_use import subnet_views
 from vswitchctl.errors import Conflict
-from vswitchctl.inventory.address_use import subnet_views
 from vswitchctl.model.health import Blockage, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology_views import TopologyDocument

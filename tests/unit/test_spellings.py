@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from tests.support.samples.host_facts import healthy
-from vswitchctl.doctor import subnets
+from vswitchctl.diagnostics.doctor import subnets
 from vswitchctl.intent.history import document_of, form_of
 from vswitchctl.intent.rows import to_part, to_stored
 from vswitchctl.model.intent import Stored

@@ -6,11 +6,11 @@ import threading
 import pytest
 
 from tests.support.api.command_line import CommandLine
-from vswitchctl.doctor.site_status import site_status
+from vswitchctl.diagnostics.doctor.site_status import site_status
+from vswitchctl.diagnostics.health import monitor
+from vswitchctl.diagnostics.health.observer import HostSnapshot, Observer
+from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
-from vswitchctl.health import monitor
-from vswitchctl.health.observer import HostSnapshot, Observer
-from vswitchctl.health.problems import group_faults
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.health import HealthView
 from vswitchctl.model.views import PartView

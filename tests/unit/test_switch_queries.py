@@ -12,12 +12,12 @@ from tests.support.call_counts import MOST, calls
 from tests.support.samples.compiled_example import compiled
 from tests.support.samples.many_vms import FEW, HOSTS, MANY
 from tests.support.samples.many_vms import stored as among_vms
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.inventory.mac_table import mac_views
 from vswitchctl.drivers.conntrack.dump import FEW_ZONES
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import KINDS
-from vswitchctl.flows.names import HostNames
-from vswitchctl.inventory.mac_table import mac_views
 from vswitchctl.model.connection_views import ConnectionQuery, ConnectionView, FlushView, MacQuery
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.flow import CountedFlow

@@ -5,11 +5,11 @@ from __future__ import annotations
 import threading
 from struct import pack
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.openflow.packets import WAITING, PacketIns
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.meter import PACKET_IN_SLOT, meter_id, supported_meters
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
-from vswitchctl.telemetry.journal import Journal
 
 SECONDS = 60
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from vswitchctl.inventory.tenants import layouts, owned_by_tenants, tenant_views
-from vswitchctl.inventory.views import Statuses
+from vswitchctl.diagnostics.inventory.tenants import layouts, owned_by_tenants, tenant_views
+from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.memo import Latest
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology

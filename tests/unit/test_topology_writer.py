@@ -6,12 +6,12 @@ from types import SimpleNamespace
 from typing import Any
 
 from tests.support.simulation.compiled import allocated
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.model.events import EventFilter
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.planning.writer import TopologyWriter
-from vswitchctl.telemetry.journal import Journal
 
 
 class Store:

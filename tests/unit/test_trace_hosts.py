@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from vswitchctl.flows.names import HostNames
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.hosts import names_of
 from vswitchctl.model.state import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.trace import SwitchCommand
 from vswitchctl.model.views import BridgeView, PortView, Status
-from vswitchctl.tracing.hosts import names_of
 
 FLOW = "icmp,in_port=1,nw_src=10.0.0.1"
 

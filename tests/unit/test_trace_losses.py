@@ -7,9 +7,14 @@ from io import BytesIO
 import pytest
 
 from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
+from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.features.nat.trace import Translation
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.nat import FLOATING_RULE, SOURCE_RULE
@@ -19,11 +24,6 @@ from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import NAT_OUT, OUTPUT, ROUTE
 from vswitchctl.pipeline.trace_text import TraceStep
-from vswitchctl.tracing.entry import Sender
-from vswitchctl.tracing.hosts import Hosts
-from vswitchctl.tracing.losses import Losses
-from vswitchctl.tracing.site_faults import HostDown, SiteFaults
-from vswitchctl.tracing.walk import Crossing, Exit, Walk
 
 TOPOLOGY = Topology.model_validate(
     {

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from tests.support.samples.dropped_packets import entered, names
+from vswitchctl.diagnostics.flows.packet_fields import headers_of
+from vswitchctl.diagnostics.tracing.entry import find_sender
+from vswitchctl.diagnostics.tracing.packet import OUTSIDE, first_packet, in_network
 from vswitchctl.errors import UserError
-from vswitchctl.flows.packet_fields import headers_of
 from vswitchctl.model.trace import TraceRequest
 from vswitchctl.pipeline.trace_text import flow_text
-from vswitchctl.tracing.entry import find_sender
-from vswitchctl.tracing.packet import OUTSIDE, first_packet, in_network
 
 A, B = "02:00:00:00:00:01", "02:00:00:00:00:02"
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from vswitchctl.diagnostics.tracing.conntrack_entries import of_connection
 from vswitchctl.pipeline.trace_text import Measured, Output, flow_text, headers, parse_trace
-from vswitchctl.tracing.conntrack_entries import of_connection
 
 TRACES = Path(__file__).parents[1] / "golden/trace"
 

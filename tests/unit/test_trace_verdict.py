@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.flows.names import HostNames
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import OvsBridgeSpec, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.trace_text import TraceStep
-from vswitchctl.tracing.entry import Sender
-from vswitchctl.tracing.packet import Packet
-from vswitchctl.tracing.verdict import Decision, Destination, Judge
-from vswitchctl.tracing.walk import Walk
 
 ACL, WEB, BRIDGE = (Owner("t", entity) for entity in ("acls/web", "interfaces/web:eth0", "nodes/br"))
 TOPOLOGY = Topology.model_validate(

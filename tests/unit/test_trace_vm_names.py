@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.entry import find_entry, find_sender
+from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
 from vswitchctl.model.state import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology.members import with_members
-from vswitchctl.tracing.entry import find_entry, find_sender
-from vswitchctl.tracing.hosts import named_nodes
 
 WEB, DB, OTHER = (f"52:54:00:00:00:0{number}" for number in (1, 2, 3))
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from vswitchctl.doctor import findings
+from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.host_facts import DatabaseFacts, Echo, HostFacts, KernelFacts, SwitchFacts
 from vswitchctl.model.intent import Stored

@@ -7,10 +7,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.model.intent import Unconfirmed
-from vswitchctl.operations import unconfirmed
-from vswitchctl.operations.unconfirmed import UnconfirmedChanges
-from vswitchctl.telemetry.journal import Journal
+from vswitchctl.planning import unconfirmed_rollback as unconfirmed
+from vswitchctl.planning.unconfirmed_rollback import UnconfirmedChanges
 
 LATE = Unconfirmed("trial", 2, 1, datetime.now(UTC) - timedelta(hours=1), "hv1")
 

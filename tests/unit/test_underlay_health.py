@@ -8,13 +8,13 @@ import pytest
 
 from vswitchctl.cluster.api_errors import Reply, error_in
 from vswitchctl.cluster.silent_host import silent_host
+from vswitchctl.diagnostics.health.problems import group_faults
+from vswitchctl.diagnostics.health.underlay.layout import layout_of
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.health import judge_bond, judge_uplink
 from vswitchctl.features.lan.health_vlans import MAX_PEERS, judge_vlans, select_paths
 from vswitchctl.features.lan.peer_readiness import peer_state
 from vswitchctl.features.tunnels.health import TunnelGroup, judge_tunnels
-from vswitchctl.health.problems import group_faults
-from vswitchctl.health.underlay.layout import layout_of
 from vswitchctl.model.bond import BondMember, BondState
 from vswitchctl.model.health import Blockage
 from vswitchctl.model.host_facts import Echo

@@ -9,15 +9,15 @@ from threading import Barrier
 import pytest
 
 from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.verification.hosts import Beyond, Switches
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 from vswitchctl.model.views import BridgeView, Status
-from vswitchctl.tracing.hosts import Hosts
-from vswitchctl.verification.hosts import Beyond, Switches
 
 SECONDS = 30
 """Until somebody who is waited for counts as missing."""

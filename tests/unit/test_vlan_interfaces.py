@@ -9,7 +9,8 @@ import pytest
 
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import compile_topology
-from vswitchctl.flows.names import HostNames
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.telemetry.counts import Tenants, by_port
 from vswitchctl.intent.history import document_of, form_of
 from vswitchctl.model.counters import BridgeCounts, PortCounts
 from vswitchctl.model.domains import Vif, VifKey, VmFacts
@@ -19,7 +20,6 @@ from vswitchctl.model.state import DesiredState, Facts, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import ofctl_text
-from vswitchctl.telemetry.counts import Tenants, by_port
 from vswitchctl.topology import dump_graphml, dump_json, dump_yaml
 from vswitchctl.topology.current_hosts import relocated
 from vswitchctl.topology.load import load_text

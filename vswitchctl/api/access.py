@@ -14,8 +14,8 @@ from fastapi import Depends, Request
 
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_scope import TenantScope
+from vswitchctl.diagnostics.inventory.ports import ObservedService
 from vswitchctl.errors import Forbidden, InternalError
-from vswitchctl.inventory.ports import ObservedService
 from vswitchctl.model.access import Caller
 from vswitchctl.pki.tokens import TokenService
 

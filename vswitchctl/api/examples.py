@@ -11,8 +11,8 @@ from typing import Any, Final
 from pydantic import BaseModel
 
 from vswitchctl.api.object_examples import OBJECT_EXAMPLES
+from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
-from vswitchctl.health.problems import group_faults
 from vswitchctl.model import connection_views as connections
 from vswitchctl.model import noun_views as nouns
 from vswitchctl.model import topology_views, trace, verify, views

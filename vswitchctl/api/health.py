@@ -18,10 +18,11 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.silent_host import silent_host
-from vswitchctl.doctor import hosts as host_checks
-from vswitchctl.doctor.site_status import site_status
+from vswitchctl.diagnostics.doctor import hosts as host_checks
+from vswitchctl.diagnostics.doctor.site_status import site_status
+from vswitchctl.diagnostics.health.other_hosts import missing_host
+from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.health.other_hosts import missing_host
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.health import Health, HealthView, PartKind
 from vswitchctl.model.hosts import Question, StoredHost
@@ -29,7 +30,6 @@ from vswitchctl.model.intent import Intent
 from vswitchctl.model.status import StatusView
 from vswitchctl.model.views import PartView, View
 from vswitchctl.time_scale import scaled
-from vswitchctl.tracing.site_faults import HEALTH_TIMEOUT
 
 DOCTOR_TIMEOUT: Final = scaled(30.0)
 

@@ -6,39 +6,39 @@ import logging
 from collections.abc import Callable, Sequence
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.doctor.health import findings as health_findings
-from vswitchctl.doctor.protections import findings as protection_findings
+from vswitchctl.diagnostics.doctor.health import findings as health_findings
+from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
+from vswitchctl.diagnostics.flows.answer import FlowService
+from vswitchctl.diagnostics.health.assemble import create_monitor
+from vswitchctl.diagnostics.health.observer import HealthSources
+from vswitchctl.diagnostics.inventory.ports import ObservedService
+from vswitchctl.diagnostics.inventory.protections import ProtectionService
+from vswitchctl.diagnostics.inventory.switch_state import SwitchStateService
+from vswitchctl.diagnostics.telemetry.collector import Collector
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.rates import CounterService
+from vswitchctl.diagnostics.tracing.live_drops import LiveService
+from vswitchctl.diagnostics.tracing.trace import TraceService
+from vswitchctl.diagnostics.verification.proof import VerifyService
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.features.lan.bpdus import findings as bpdu_findings
 from vswitchctl.features.lan.loops import findings as loop_findings
 from vswitchctl.features.port_security.duplicate_macs import findings
-from vswitchctl.flows.answer import FlowService
-from vswitchctl.health.assemble import create_monitor
-from vswitchctl.health.observer import HealthSources
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.inventory.ports import ObservedService
-from vswitchctl.inventory.protections import ProtectionService
-from vswitchctl.inventory.switch_state import SwitchStateService
 from vswitchctl.migration.outgoing import ConnectionSender
 from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.health import is_switch_stopped
-from vswitchctl.operations.cluster import Everywhere
-from vswitchctl.operations.local import Operations
 from vswitchctl.pipeline.app import App
+from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.node_check import NodeCheck
 from vswitchctl.planning.plan import Planner
+from vswitchctl.planning.progress import Operations
 from vswitchctl.planning.writer import TopologyWriter
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.settings import Settings
-from vswitchctl.telemetry.collector import Collector
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.rates import CounterService
-from vswitchctl.tracing.live_drops import LiveService
-from vswitchctl.tracing.trace import TraceService
-from vswitchctl.verification.proof import VerifyService
 from vswitchctl.vms.inventory import VmService
 
 LOG = logging.getLogger(__name__)

@@ -17,7 +17,7 @@ from vswitchctl.api.fan_out import EverywhereDep, is_of_one, outcome, parsed, pe
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.doctor.hosts import followers
+from vswitchctl.diagnostics.doctor.hosts import followers
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.views import HostView, Status

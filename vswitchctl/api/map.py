@@ -8,7 +8,7 @@ from vswitchctl.api.access import InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
-from vswitchctl.inventory.network_map import network_map
+from vswitchctl.diagnostics.inventory.network_map import network_map
 from vswitchctl.model.map_views import NetworkMap
 
 router = noun_router("map")

@@ -18,7 +18,7 @@ from vswitchctl.api.access import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.model.views import OperationState, OperationView
-from vswitchctl.operations.cluster import Everywhere
+from vswitchctl.planning.cluster_progress import Everywhere
 
 HEARTBEAT = 5.0
 """Seconds after which an unchanged operation is sent again, so that either side notices a lost peer.

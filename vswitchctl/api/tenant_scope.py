@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_names import has_entity, own_endpoint
 from vswitchctl.api.tenant_views import own_nat_fields
+from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
 from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.memo import Latest
@@ -32,7 +33,6 @@ from vswitchctl.model.trace import FaultView, TraceRequest, TraceView, Way
 from vswitchctl.model.views import AclLogLine, FlowView, TenantView, TopologyView, View
 from vswitchctl.model.vm_views import VmView
 from vswitchctl.topology.tenants import Own, own
-from vswitchctl.tracing.site_faults import HostDown
 
 HIDDEN_FAULT = FaultView(
     reason="there is a fault in the network infrastructure that the tenants share",

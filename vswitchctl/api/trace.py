@@ -20,6 +20,15 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.operations import AS_IT_COMES
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
+from vswitchctl.diagnostics.tracing.live_hosts import (
+    MAX_HOSTS,
+    Batches,
+    hosts_of_endpoints,
+    hosts_to_watch,
+    merged,
+    remote_batches,
+)
+from vswitchctl.diagnostics.verification.hosts import answers_of
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.access import Role
 from vswitchctl.model.trace import (
@@ -33,15 +42,6 @@ from vswitchctl.model.trace import (
     TraceRequest,
     TraceView,
 )
-from vswitchctl.tracing.live_hosts import (
-    MAX_HOSTS,
-    Batches,
-    hosts_of_endpoints,
-    hosts_to_watch,
-    merged,
-    remote_batches,
-)
-from vswitchctl.verification.hosts import answers_of
 
 HEARTBEAT = 5.0
 """Seconds of silence after which an empty line is sent, so that either side notices a lost peer."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from vswitchctl.cli.common.output import print_lines
+from vswitchctl.diagnostics.health.root_causes import without_consequences
 from vswitchctl.errors import NotFound, VswitchctlError
-from vswitchctl.health.root_causes import without_consequences
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client

@@ -213,7 +213,7 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
 
 def _ask_hosts(ctx: typer.Context) -> None:
     """Report other hosts' damaged members, and different databases (split brain): only daemons know."""
-    from vswitchctl.doctor.hosts import SPLIT_REMEDY, problem_texts, split_text
+    from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, problem_texts, split_text
 
     try:
         with context.client(ctx) as client:

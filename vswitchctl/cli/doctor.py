@@ -50,7 +50,7 @@ def _findings(ctx: typer.Context) -> tuple[FindingView, ...]:
         with context.client(ctx) as client:
             return client.list("/doctor", FindingView)
     except Unreachable as error:
-        from vswitchctl.doctor.collect import diagnose_alone
+        from vswitchctl.diagnostics.doctor.collect import diagnose_alone
 
         return diagnose_alone(context.settings(ctx), error.message)
 

@@ -169,7 +169,7 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
     """Show this host's certificates, with their names and expiry dates."""
     import time
 
-    from vswitchctl.doctor.certificates import days_left, faults
+    from vswitchctl.diagnostics.doctor.certificates import days_left, faults
     from vswitchctl.pki.authority import certificate_facts
 
     settings, now = context.settings(ctx), time.time()

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict, in_words
+from vswitchctl.diagnostics.verification.probe import observe
+from vswitchctl.diagnostics.verification.probe_traffic import Ask, Heard, asks, probe_traffic
+from vswitchctl.diagnostics.verification.sample import SampledPacket, chosen
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
 from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.topology import Namespace, Topology, split_end
 from vswitchctl.model.verify import DifferenceView, ProbeView
 from vswitchctl.topology.traffic import ICMP, ICMPV6, Traffic
-from vswitchctl.verification.expected_matrix import Implied, Verdict, in_words
-from vswitchctl.verification.probe import observe
-from vswitchctl.verification.probe_traffic import Ask, Heard, asks, probe_traffic
-from vswitchctl.verification.sample import SampledPacket, chosen
 
 if TYPE_CHECKING:
-    from vswitchctl.verification.reachability import Observations, Pair
+    from vswitchctl.diagnostics.verification.reachability import Observations, Pair
 
 
 def probe_differences(

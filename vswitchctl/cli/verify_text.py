@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.cli.common.output import print_table, print_text
 from vswitchctl.cli.plan_text import first_lines
+from vswitchctl.diagnostics.verification.assumptions import MAX_NAMES
+from vswitchctl.diagnostics.verification.expected_matrix import Why
 from vswitchctl.plurals import counted
-from vswitchctl.verification.assumptions import MAX_NAMES
-from vswitchctl.verification.expected_matrix import Why
 
 if TYPE_CHECKING:
     from vswitchctl.model.verify import (

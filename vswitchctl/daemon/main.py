@@ -20,6 +20,9 @@ from vswitchctl.daemon.launch import started_by_up
 from vswitchctl.daemon.process import after_imports
 from vswitchctl.daemon.single_instance import single_instance
 from vswitchctl.daemon.switch import Switch
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.recorder import Recorder
+from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.boot_records import BootRecords
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
@@ -52,9 +55,6 @@ from vswitchctl.reconcile.remote.known import KnownSwitches
 from vswitchctl.reconcile.remote.switches import RemoteSwitches, Unreported
 from vswitchctl.reconcile.tap_guard import TapGuard
 from vswitchctl.settings import Settings
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.recorder import Recorder
-from vswitchctl.telemetry.restarts import RestartEvents
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

@@ -17,7 +17,9 @@ from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.own_member import ANSWER_SECONDS, OwnMember
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.launch import say_ready
-from vswitchctl.doctor.collect import Doctor
+from vswitchctl.diagnostics.doctor.collect import Doctor
+from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.conntrack.revoked_connections import Revoked
 from vswitchctl.features.conntrack.small_fragments import SmallFragments
@@ -37,12 +39,10 @@ from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
 from vswitchctl.migration.incoming import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import Holders, answering
-from vswitchctl.operations.unconfirmed import UnconfirmedChanges
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
+from vswitchctl.planning.unconfirmed_rollback import UnconfirmedChanges
 from vswitchctl.settings import Settings
-from vswitchctl.telemetry.duplicate_events import DuplicateEvents
-from vswitchctl.telemetry.restarts import RestartEvents
 
 if TYPE_CHECKING:
     from vswitchctl.daemon.main import Core, Listening, Mark

@@ -12,6 +12,9 @@ from threading import Lock
 
 from vswitchctl.daemon import process
 from vswitchctl.daemon.single_instance import single_instance
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.place import OvsPlace
@@ -19,9 +22,6 @@ from vswitchctl.errors import RetryableError
 from vswitchctl.pipeline.punt import Answer, PacketIn, PacketOut
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.settings import Settings
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.journal import Journal
-from vswitchctl.telemetry.recorder import Recorder
 
 FORMER_COUNTS = "former-counts.json"
 """A file in `settings.run_dir`, which a reboot clears, like the counters of flows."""

@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import TransferredConnections
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.migration.departed import OutgoingMigrations
@@ -26,8 +28,6 @@ from vswitchctl.model.moves import Move
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, link_name, links_of
 from vswitchctl.pipeline.cookies import beginning
-from vswitchctl.telemetry.instruments import Instruments
-from vswitchctl.telemetry.journal import Journal
 
 KEPT = 50
 """Maximum migrations to a host, and from it; the oldest go first."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.inventory.declared import find
 from vswitchctl.model.node_change import NodeDocument
 from vswitchctl.model.placement import local_part
 from vswitchctl.model.topology import split_end

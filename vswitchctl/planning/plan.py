@@ -8,6 +8,9 @@ from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
 
 from vswitchctl.compiler.wiring import outer_wiring
+from vswitchctl.diagnostics.inventory.declared import find
+from vswitchctl.diagnostics.verification.assumptions import external_bridges
+from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.features.dhcp.plan import service_warnings
 from vswitchctl.features.lan.plan import refuse_older_hosts, shared_lan_warnings
 from vswitchctl.features.libvirt_networks.compile import own_networks
@@ -15,7 +18,6 @@ from vswitchctl.features.libvirt_networks.plan import with_networks, without_net
 from vswitchctl.features.qos.plan import refuse_uplink_queues
 from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler, needs_bridge
 from vswitchctl.intent.allocation import allocate_rules
-from vswitchctl.inventory.declared import find
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.hosts import StoredHost
@@ -53,8 +55,6 @@ from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.members import addresses, with_members
 from vswitchctl.topology.sharing import sharing
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
-from vswitchctl.verification.assumptions import external_bridges
-from vswitchctl.verification.impact import with_impact
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from vswitchctl.compiler.used_uplinks import KernelUplink, abandoned, coming, hindrance
-from vswitchctl.doctor.addresses import idle_addresses
+from vswitchctl.diagnostics.doctor.addresses import idle_addresses
 from vswitchctl.errors import Conflict
 from vswitchctl.model.host_device import DeviceUse
 from vswitchctl.model.intent import Stored

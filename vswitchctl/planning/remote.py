@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
 
 from vswitchctl.compiler.compile import compile_topology, provisional
-from vswitchctl.doctor.switch import LEAST
+from vswitchctl.diagnostics.doctor.switch import LEAST
+from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.meter import limits_packet_ins
@@ -19,7 +20,6 @@ from vswitchctl.planning.refuse import refuse_conflicts
 from vswitchctl.planning.view import machine_view
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import diff
-from vswitchctl.verification.impact import with_impact
 
 Reached = AbstractContextManager[Loop]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from vswitchctl.inventory.views import change_view, flow_changes, meter_changes
+from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.flow import FlowKey, FlowValue, PartedTable
 from vswitchctl.model.intent import Stored

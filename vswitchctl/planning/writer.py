@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
+from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.checks import concerned, users
 from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.inventory.declared import DeclaredService, find
 from vswitchctl.memo import Latest
 from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.intent import PolicyChange, Stored, Unconfirmed
@@ -16,12 +17,11 @@ from vswitchctl.model.node_change import NodeDocument
 from vswitchctl.model.noun_views import GenerationView
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.views import OperationView
-from vswitchctl.operations.cluster import Everywhere
+from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_node_keys, require_vm_references
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.plurals import counted
-from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.checks.subject import Placed
 from vswitchctl.topology.source import Path, Place, entity_of, place_in
 from vswitchctl.topology.validate import validate_change

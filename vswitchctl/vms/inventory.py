@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from vswitchctl.compiler.vifs import vm_facts
-from vswitchctl.doctor.autostart import autostart_findings
-from vswitchctl.doctor.machines import findings
+from vswitchctl.diagnostics.doctor.autostart import autostart_findings
+from vswitchctl.diagnostics.doctor.machines import findings
+from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.libvirt.hooks import missing_hooks
 from vswitchctl.drivers.netlink.fdb import learned
 from vswitchctl.errors import UserError
 from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.inventory.views import Statuses
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.domains import (
     DEFAULT_MTU,

@@ -17,11 +17,12 @@ from typing import Any
 
 from prometheus_client import Metric
 
+from vswitchctl.diagnostics.inventory.declared import DeclaredService
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.concurrent_writes import refuse_outdated
-from vswitchctl.inventory.declared import DeclaredService
 from vswitchctl.model.api_user import ACTING
 from vswitchctl.model.connection_views import (
     ConnectionQuery,
@@ -77,7 +78,6 @@ from vswitchctl.model.vm_views import (
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.reconcile.passes import Outcome, Pass, PassStep
-from vswitchctl.telemetry.journal import Journal
 from vswitchctl.topology.nearest import one_of
 
 KINDS = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any, cast
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
-from vswitchctl.telemetry.journal import Journal
 
 DOMAIN, MAC = "uuid-1", "52:54:00:00:00:ab"
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from vswitchctl.flows.names import HostNames
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.tracing.entry import Sender, find_entry
 
 TOPOLOGY = Topology.model_validate(
     {

@@ -23,10 +23,10 @@ from tests.support.traffic.reachability import (
     ip_targets,
     judge,
 )
+from vswitchctl.diagnostics.verification.probe import QUIET, RETRY, TIMEOUT, observe, received, unless_not_now
+from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
 from vswitchctl.drivers.netns import enter
 from vswitchctl.model.topology import Namespace, Topology
-from vswitchctl.verification.probe import QUIET, RETRY, TIMEOUT, observe, received, unless_not_now
-from vswitchctl.verification.reachability import Family, Pair, first_addresses
 
 PORT = 65000
 """Dynamic (RFC 6335 section 6), and above those that Linux gives to programs (`ip_local_port_range`)."""

@@ -1,6 +1,6 @@
 """Pairs of endpoints that a topology connects, and what packets between them show.
 
-A witness beside `vswitchctl.verification.expected_matrix`, from networks, links and routers alone.
+A witness beside `vswitchctl.diagnostics.verification.expected_matrix`, from networks, links and routers alone.
 
 Addresses overlap between tenants, so an answer proves nothing by its source address: every answer carries
 the name of the endpoint that gave it, and what counts is that name.
@@ -15,10 +15,10 @@ from itertools import chain, permutations
 
 import networkx as nx
 
+from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
 from vswitchctl.model.topology import Namespace, Topology, Vm, split_end
 from vswitchctl.topology.graph import Wires, segment, wires
 from vswitchctl.topology.routing import default_gateways, is_routed, router_of
-from vswitchctl.verification.reachability import Family, Pair, first_addresses
 
 Answer = tuple[str, str, Family]
 """Asking endpoint, the one that answered, IP version."""

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.events import EventKind, EventView, FieldValue, NewEvent
 from vswitchctl.model.intent import Intent
@@ -22,7 +23,6 @@ from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.pipeline.registers import ZONE
-from vswitchctl.telemetry.journal import Journal
 
 LOG = logging.getLogger(__name__)
 

@@ -6,15 +6,15 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.path import Appctl
 from vswitchctl.drivers.conntrack.dump import connections_in
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.conntrack.zone_users import Translates, ZoneUser, translating_routers, zone_users
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.connection_views import ConnectionQuery, ConnectionView, EndsView, FlushView
 from vswitchctl.model.conntrack import ENDED, Connection, Ends
-from vswitchctl.tracing.path import Appctl
 
 MOST = 20_000
 """Maximum connections in one answer. A view takes about 2 KiB of memory."""

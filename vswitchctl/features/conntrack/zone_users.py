@@ -8,9 +8,9 @@ from functools import cached_property
 from ipaddress import ip_interface
 from typing import Literal
 
+from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import NotFound
 from vswitchctl.features.nat.hosts import shared_routers
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.connection_views import ConnectionQuery
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.intent import Stored

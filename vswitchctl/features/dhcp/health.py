@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.diagnostics.health.services.topology_cache import is_applied
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
 from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog
-from vswitchctl.health.observer import PROBE_TIMEOUT, HostSnapshot
-from vswitchctl.health.services.topology_cache import is_applied
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.state import DesiredState, Owner, PortKey
 from vswitchctl.reconcile.loop import Loop

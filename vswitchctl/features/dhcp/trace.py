@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import IPv6Address, ip_address
 from typing import Final
 
-from vswitchctl.flows.packet_fields import Headers
+from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.trace import TraceRequest
 from vswitchctl.topology.dhcp import interface_identifier, service_addresses

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from vswitchctl.flows.names import HostNames
+from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.topology import Uplink

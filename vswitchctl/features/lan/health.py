@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.underlay.layout import Layouts, UplinkPlace, describe_place
+from vswitchctl.diagnostics.health.underlay.switch_state import read_switch
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.bonds.health import LacpNegotiations
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.underlay.layout import Layouts, UplinkPlace, describe_place
-from vswitchctl.health.underlay.switch_state import read_switch
 from vswitchctl.model.bond import LACP_REMEDY, BondState
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.link_state import LinkState

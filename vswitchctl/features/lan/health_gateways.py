@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.routing.causes import uplink_causes
 from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.routing.causes import uplink_causes
 from vswitchctl.memo import Latest
 from vswitchctl.model.health import Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.model.placement import layout_parts

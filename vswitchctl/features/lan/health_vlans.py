@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.underlay.layout import Layout, Layouts, UplinkPlace
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
 from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.underlay.layout import Layout, Layouts, UplinkPlace
 from vswitchctl.memo import Latest
 from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
 from vswitchctl.model.intent import Stored

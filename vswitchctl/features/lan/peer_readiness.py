@@ -13,12 +13,12 @@ from typing import Final
 
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import NotFound, VswitchctlError
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.views import PartView, Status
 from vswitchctl.time_scale import scaled
-from vswitchctl.tracing.hosts import API
 
 READINESS_TIMEOUT: Final = scaled(0.8)
 

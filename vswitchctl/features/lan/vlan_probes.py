@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from openflow_apps.vlan_probe import TOKEN_SIZE, local_probe, request, token_of
+from vswitchctl.diagnostics.health.underlay.layout import UplinkPlace
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.health.underlay.layout import UplinkPlace
 from vswitchctl.model.derived_macs import vlan_probe_station
 from vswitchctl.model.state import PortKey
 from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut

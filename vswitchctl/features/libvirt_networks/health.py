@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final
 
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache
 from vswitchctl.errors import Conflict
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.services.topology_cache import TopologyCache
 from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import libvirt_names

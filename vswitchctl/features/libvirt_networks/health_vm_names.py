@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.services.topology_cache import TopologyCache
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache
 from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from functools import partial
 
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
 from vswitchctl.errors import UserError, VswitchctlError
@@ -33,7 +34,6 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Vm
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
-from vswitchctl.telemetry.journal import Journal
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.members import effective
 from vswitchctl.worker import Worker

@@ -6,12 +6,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.telemetry.counts import Counts
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE, SOURCE_RULE
 from vswitchctl.model.state import Owner
 from vswitchctl.pipeline.cookies import cookie, rule_number, without_rule
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_DONE
-from vswitchctl.telemetry.counts import Counts
 
 NAT_TABLES = frozenset({NAT_OUT.id, NAT_IN.id, NAT_FRAGMENTS.id, NAT_OUT_DONE.id})
 """nat_out_done counts the packets without a free port. It also counts the first packet of an outbound FTP or

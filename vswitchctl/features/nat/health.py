@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
+from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter, pooled
-from vswitchctl.health.observer import HealthSources, HostSnapshot
 from vswitchctl.model.conntrack import ZoneCount
 from vswitchctl.model.health import Blockage, Health, HealthView
 from vswitchctl.model.state import Owner

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from vswitchctl.flows.packet_fields import Headers, compatible, known_of
+from vswitchctl.diagnostics.flows.packet_fields import Headers, compatible, known_of
+from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.pipeline.tables import PORT_SECURITY
 from vswitchctl.pipeline.trace_text import TraceStep
-from vswitchctl.tracing.entry import Sender
 
 _DHCP_SERVER = "endpoint {} may not act as a DHCP server without 'dhcp_server: true'"
 _ROUTER = "endpoint {} may not send router advertisements or redirects without 'router: true'"

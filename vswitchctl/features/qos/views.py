@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Literal
 
+from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
-from vswitchctl.flows.names import HostNames
 from vswitchctl.model.connection_views import MeterView, QueueView
 from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
 from vswitchctl.model.queue import PortQueue

@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
 
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.routing.causes import host_causes, uplink_causes
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.routing.causes import host_causes, uplink_causes
 from vswitchctl.model.health import Blockage, Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.model.placement import daemons
 from vswitchctl.model.state import Owner

@@ -9,9 +9,9 @@ from typing import Final
 
 from openflow_apps.next_hop import learned_cookie
 from openflow_apps.next_hop_probes import reply_flows, request
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
-from vswitchctl.health.observer import PROBE_TIMEOUT
 from vswitchctl.model.flow import FlowKey, cookie
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.time_scale import scaled

@@ -10,6 +10,9 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.underlay.layout import Layout, Layouts, describe_place
+from vswitchctl.diagnostics.health.underlay.switch_state import read_switch
 from vswitchctl.drivers.echo import echoes
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.tunnels.diagnosis import (
@@ -20,9 +23,6 @@ from vswitchctl.features.tunnels.diagnosis import (
     diagnose_own_end,
     diagnose_undeclared_underlay,
 )
-from vswitchctl.health.observer import HostSnapshot
-from vswitchctl.health.underlay.layout import Layout, Layouts, describe_place
-from vswitchctl.health.underlay.switch_state import read_switch
 from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
 from vswitchctl.model.host_facts import Echo
 from vswitchctl.model.intent import Stored

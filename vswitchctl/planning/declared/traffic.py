@@ -11,15 +11,15 @@ from ipaddress import IPv4Address
 from itertools import product
 from typing import Final
 
+from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
+from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.impact import count_pairs, joint_classes
+from vswitchctl.diagnostics.verification.outside import outside_ways
 from vswitchctl.model.plan_views import TrafficChange
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words
 from vswitchctl.topology.acl_verdicts import Rulings
 from vswitchctl.topology.traffic import Traffic
-from vswitchctl.verification.endpoints import PlacedEndpoint
-from vswitchctl.verification.expected_matrix import Implied
-from vswitchctl.verification.impact import count_pairs, joint_classes
-from vswitchctl.verification.outside import outside_ways
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400

@@ -1,0 +1,340 @@
+"""Collect facts for `vswitchctl doctor`: in the daemon from its state, without it from the host alone."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from vswitchctl.cluster.members import Cluster
+from vswitchctl.diagnostics.doctor import findings
+from vswitchctl.diagnostics.doctor.boot import boot_findings
+from vswitchctl.diagnostics.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
+from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
+from vswitchctl.diagnostics.doctor.reconcile import compile_findings, hang_findings
+from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
+from vswitchctl.diagnostics.inventory.protections import filter_views, service_views
+from vswitchctl.drivers.conntrack.zone_limits import limits_of
+from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
+from vswitchctl.drivers.echo import echoes
+from vswitchctl.drivers.netlink import NetlinkDriver
+from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
+from vswitchctl.drivers.ovsdb.place import OvsPlace
+from vswitchctl.drivers.ovsidl import Identity
+from vswitchctl.drivers.processes.restart_log import RestartLog
+from vswitchctl.drivers.processes.supervisor_process import unsupervised
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.features.conntrack.doctor import full_interface
+from vswitchctl.features.conntrack.reused_zones import bridge_of_each
+from vswitchctl.features.conntrack.zone_limits import users_of
+from vswitchctl.features.libvirt_networks.compile import own_networks
+from vswitchctl.features.tunnels.doctor import sizes
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.server import schema_path
+from vswitchctl.model.bond import BondState
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey
+from vswitchctl.model.flow import cookie, table_id
+from vswitchctl.model.host_facts import (
+    CertificateFact,
+    DatabaseFacts,
+    Device,
+    Echo,
+    FileFact,
+    ForeignFacts,
+    HostFacts,
+    SwitchFacts,
+)
+from vswitchctl.model.host_protection import ForeignDevices
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import OwnNetwork
+from vswitchctl.model.restarts import restart_problems
+from vswitchctl.model.state import Device as HostDevice
+from vswitchctl.model.state import ObservedNetlink, ObservedOvs, Owner, parse_owner
+from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.verify import ProtectionView
+from vswitchctl.pipeline.cookies import is_ours
+from vswitchctl.pipeline.tables import LEARNED_IDS
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.rehearsal import refused_flows
+from vswitchctl.settings import UNIX, Settings
+from vswitchctl.time_scale import scaled
+
+SECONDS = scaled(3.0)
+"""Timeout for a database."""
+
+
+@dataclass(frozen=True)
+class FactSources:
+    """Where facts of the host come from. Each may raise a VswitchctlError.
+
+    counts: foreign flows and meters by bridge. libvirt: URI -> why it does not answer. domains: its own.
+    """
+
+    intent: Callable[[], Intent]
+    netlink: Callable[[], ObservedNetlink]
+    ovs: Callable[[], ObservedOvs]
+    filtered: Callable[[], frozenset[str]]
+    qdiscs: Callable[[], Mapping[str, str]]
+    counts: Callable[[ObservedOvs], tuple[Mapping[str, int], Mapping[str, int]]] = lambda _: ({}, {})
+    libvirt: Mapping[str, str] = field(default_factory=dict)
+    domains: tuple[Domain, ...] = ()
+
+
+class Doctor:
+    """In the daemon. Thread-safe; takes turns with the loop."""
+
+    def __init__(self, place: OvsPlace, store: IntentDatabase, loop: Loop) -> None:
+        self._place = place
+        self._store = store
+        self._loop = loop
+
+    def __call__(self, switch_stopped: bool = False) -> tuple[FindingView, ...]:
+        """Diagnose this host. With `switch_stopped`, skip the checks that would wait for ovs-vswitchd."""
+        loop = self._loop
+        if switch_stopped:
+            return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
+        try:
+            with loop.lock:  # This waits until the current pass ends or is reported as hanging.
+                pass
+        except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
+            host_findings = diagnose_alone(self._settings, "", has_health=True)
+            return *hang_findings(loop), *compile_findings(loop), *host_findings
+        host_findings = (*self._host_findings(), *self._refused(), *self._full(), *boot_findings(loop))
+        return *host_findings, *compile_findings(loop), *hang_findings(loop)
+
+    def _host_findings(self) -> tuple[FindingView, ...]:
+        loop = self._loop
+        domains = ObservedDomains() if loop.domains is None else loop.domains.read()
+        reads = FactSources(
+            self._store.read, loop.netlink.read, loop.ovs.read, loop.netlink.ingress_filtered,
+            loop.netlink.qdiscs, self._counts,
+            {uri: domains.silent.get(uri, "") for uri in self._settings.libvirts}, domains.domains,
+        )  # fmt: skip
+        facts = host_facts(self._settings, reads, "", ping_hosts=False)
+        return findings(facts, has_health=True)
+
+    @property
+    def _settings(self) -> Settings:
+        return self._place.settings
+
+    def _full(self) -> Iterator[FindingView]:
+        """Interfaces that have reached their limit of connections."""
+        intent, appctl = self._store.read(), Unixctl(self._settings.ovs_rundir)
+        owners = {zone: user.owner for zone, user in users_of(intent, self._loop.host).items()}
+        with suppress(Unreachable):  # which is a finding already
+            for kind in bridge_of_each(self._loop.current()[0].desired.ovs.bridges):
+                for zone, limit in sorted(limits_of(kind, appctl).items()):
+                    if limit.full and (owner := owners.get(zone)) is not None:
+                        source = intent[owner.topology].sources.get(owner.entity)
+                        yield full_interface(owner, limit, kind, source)
+
+    def _refused(self) -> tuple[FindingView, ...]:
+        """Flows that are missing because their switch refuses them."""
+        findings: list[FindingView] = []
+        with suppress(VswitchctlError), self._loop.lock:  # a switch that does not answer is a finding already
+            for name, stored in sorted(self._store.read().items()):
+                for refused in refused_flows(self._loop, stored):
+                    entity, source = refused.entities[0]
+                    findings.append(
+                        FindingView(
+                            area="switch", check="refused flows", level="error", found=refused.found,
+                            remedy=refused.remedy, topology=name, entity=entity, source=source,
+                        )
+                    )  # fmt: skip
+        return tuple(findings)
+
+    def _counts(self, ovs: ObservedOvs) -> tuple[Mapping[str, int], Mapping[str, int]]:
+        with self._loop.lock:
+            return (
+                {bridge: self._foreign_flows(bridge) for bridge in ovs.owned.bridges},
+                {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
+            )
+
+    def _foreign_flows(self, bridge: str) -> int:
+        """Tables of learned flows are read now: the loop gets no changes of them."""
+        foreign = self._loop.flows(bridge).foreign
+        learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
+        return sum(table_id(key) not in LEARNED_IDS for key in foreign) + sum(
+            not is_ours(cookie(flow.value)) for flow in learned
+        )
+
+
+def diagnose_alone(settings: Settings, daemon: str, *, has_health: bool = False) -> tuple[FindingView, ...]:
+    """Diagnose the host without the daemon's drivers.
+
+    If no daemon replies, `daemon` contains the reason.
+    """
+    with ExitStack() as stack:
+        reads = _alone(settings, stack)
+        facts = host_facts(settings, reads, daemon, ping_hosts=not has_health)
+        protections = _protections_alone(settings, reads)
+        return *findings(facts, has_health=has_health), *protection_findings(protections)
+
+
+def _protections_alone(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
+    """Read the protections of this host without a daemon. The other checks report what cannot be read."""
+    networks: Mapping[Owner, OwnNetwork] = {}
+    with suppress(VswitchctlError, OSError):
+        networks = own_networks(settings.host, *reads.intent().values())
+    with suppress(VswitchctlError, OSError), closing(NetlinkDriver()) as netlink:
+        observed = netlink.read()
+        bridges = {network.bridge: owner for owner, network in networks.items()}
+        filters = netlink.read_protections(ForeignDevices(bridges, frozenset(observed.taps)))
+        return *filter_views(filters), *service_views(observed.owned.namespaces)
+    return ()
+
+
+def _alone(settings: Settings, stack: ExitStack) -> FactSources:
+    """Drivers of its own, each made when it is first asked."""
+
+    def intent() -> Intent:
+        store = IntentDatabase(
+            settings.intent_remote, host=settings.host, timeout=SECONDS, pki_dir=settings.pki_dir
+        )
+        stack.callback(store.close)
+        return store.read()
+
+    drivers: list[NetlinkDriver] = []
+
+    def netlink() -> NetlinkDriver:
+        if not drivers:
+            drivers.append(NetlinkDriver(on_change=lambda: None))
+            stack.callback(drivers[0].close)
+        return drivers[0]
+
+    def ovs() -> ObservedOvs:
+        driver = OvsdbDriver(settings.ovs_remote, timeout=SECONDS)
+        stack.callback(driver.close)
+        return driver.read()
+
+    return FactSources(
+        intent,
+        lambda: netlink().read(),
+        ovs,
+        lambda: netlink().ingress_filtered(),
+        lambda: netlink().qdiscs(),
+    )
+
+
+@contextmanager
+def _noting(unknown: dict[str, str], what: str) -> Iterator[None]:
+    """Note what cannot be read: that is a finding, too."""
+    try:
+        yield
+    except (VswitchctlError, OSError) as error:
+        unknown[what] = str(error)
+
+
+def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_hosts: bool = True) -> HostFacts:
+    """Return everything that can be read now. With `ping_hosts`, also ping the other ends of the tunnels."""
+    unknown: dict[str, str] = {}
+    switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
+    with Identity(settings.pki_dir).shown():
+        database = database_facts(settings)
+    intent: Intent = {}
+    mtus: dict[Device, int] = {}
+    devices: Mapping[str, HostDevice] = {}
+    answers: dict[str, Echo] = {}
+    queued: Mapping[str, bool] = {}
+    bonds: Mapping[Owner, BondState] = {}
+    foreign, files, certificates = ForeignFacts(), list[FileFact](), list[CertificateFact]()
+    if not database.unknown:
+        with _noting(unknown, "topologies"):
+            intent = reads.intent()
+    with _noting(unknown, "devices"):
+        observed = reads.netlink()
+        devices, mtus = observed.addressed, _mtus(observed, intent)
+    with _noting(unknown, "ways to other hosts"):
+        answers |= echoes(sizes(intent, settings.host)) if ping_hosts else {}
+    if not switch.unknown:
+        with _noting(unknown, "foreign objects"):
+            foreign = _foreign(reads, switch)
+        with _noting(unknown, "queues"):
+            queued = _queued(reads)
+        with _noting(unknown, "bonds"):
+            ovs = reads.ovs()
+            there = ovs.owned.ports
+            bonds = {there[key].owner: bond for key, bond in ovs.bonds.items() if key in there}
+    with _noting(unknown, "permissions"):
+        files += _files(settings)
+    with _noting(unknown, "certificates"):
+        from vswitchctl.pki.authority import certificate_facts  # cryptography is slow to import
+
+        certificates += certificate_facts(settings)
+    services = {owner: why for text, why in service_problems().items() if (owner := parse_owner(text))}
+    restarts = (*RestartLog(settings.run_dir).read(), *RestartLog(DIRECTORY).read())
+    return HostFacts(
+        daemon, switch, database, tuple(files), kernel_facts(), intent, mtus, foreign, reads.libvirt, unknown,
+        tuple(certificates), settings.host, answers, _nics(reads.domains), devices, queued,
+        restart_problems(restarts, time.time()), unsupervised(settings),
+        absent_addresses(settings), bonds, services,
+    )  # fmt: skip
+
+
+def database_facts(settings: Settings) -> DatabaseFacts:
+    """Of the intent database as it is served, beside the schema that this version has."""
+    remote = settings.intent_remote
+    wanted = json.loads(schema_path().read_text(encoding="utf-8"))["version"]
+    try:
+        cluster = Cluster(settings, SECONDS).status()
+    except (VswitchctlError, OSError) as error:
+        message = error.message if isinstance(error, VswitchctlError) else str(error)
+        remedy = error.remedy if isinstance(error, VswitchctlError) else ""
+        return DatabaseFacts(remote, message, wanted=wanted, remedy=remedy)
+    return DatabaseFacts(remote, served=cluster.schema_version, wanted=wanted, cluster=cluster)
+
+
+def _mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
+    mtus: dict[Device, int] = {}
+    for veth in observed.owned.veths.values():
+        for end in (veth.a, veth.b):
+            mtus[end.namespace, end.name] = end.mtu
+    nodes = [item for stored in intent.values() for item in stored.topology.nodes.items()]
+    names = [name for name, node in nodes if isinstance(node, LinuxBridge)]
+    names += [device for _, node in nodes if isinstance(node, Uplink) for device in node.interfaces]
+    return mtus | {("", name): mtu for name, mtu in device_mtus(names).items()}
+
+
+def _nics(domains: Iterable[Domain]) -> dict[VifKey, int]:
+    return {
+        VifKey(name, nic.mac): nic.mtu or DEFAULT_MTU
+        for domain in domains
+        for name in (domain.name, domain.uuid)
+        for nic in domain.interfaces
+    }
+
+
+def _foreign(reads: FactSources, switch: SwitchFacts) -> ForeignFacts:
+    ovs = reads.ovs()
+    flows, meters = reads.counts(ovs) if not switch.vswitchd else ({}, {})
+    owned = {key.name for key in ovs.owned.ports}
+    return ForeignFacts(ovs.foreign, flows, meters, reads.filtered() & owned)
+
+
+def _queued(reads: FactSources) -> dict[str, bool]:
+    """Ports with queues -> whether their devices have them, too."""
+    there = reads.ovs().owned.ports.items()
+    ports = {key.name: spec.devices(key.name) for key, spec in there if spec.queues is not None}
+    kinds = reads.qdiscs() if ports else {}
+    return {name: all(kinds.get(device) == "htb" for device in ports[name]) for name in ports}
+
+
+def _files(settings: Settings) -> Iterator[FileFact]:
+    ovs = settings.private_ovs_rundir
+    for path in (settings.run_dir, settings.state_dir):
+        yield file_fact(path, "directory")
+    sockets = [settings.api_socket, settings.run_dir / "intent.ctl"]
+    if settings.intent_remote.startswith(UNIX):
+        sockets.append(Path(settings.intent_remote.removeprefix(UNIX)))
+    databases = [settings.state_dir / "intent.db"]
+    if settings.ovs_remote == settings.private_ovs_remote:
+        yield file_fact(ovs, "directory")
+        sockets += sorted(path for path in ovs.glob("*") if path.is_socket())
+        databases.append(settings.state_dir / "ovs" / "conf.db")
+    yield from (file_fact(path, "socket") for path in sockets)
+    yield from (file_fact(path, "database") for path in databases)

@@ -1,0 +1,157 @@
+"""Check the kernel: modules, capabilities, clock, sysctls, and how full its conntrack table is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from functools import partial
+
+from vswitchctl.diagnostics.doctor.switch import connection_table
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.host_facts import HostFacts, KernelFacts
+from vswitchctl.model.intent import Intent
+
+CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
+"""Those that the daemon's unit file keeps, with their bits of linux/capability.h."""
+
+BRIDGE_FILTERS = ("net.bridge.bridge-nf-call-iptables", "net.bridge.bridge-nf-call-ip6tables")
+RP_FILTER = "net.ipv4.conf.all.rp_filter"
+STRICT = "1"
+"""Strict rp_filter, RFC 3704 section 2.2: drops packets that come in by another path than replies take."""
+
+_finding = partial(FindingView, area="kernel")
+
+
+def findings(facts: HostFacts) -> Iterator[FindingView]:
+    kernel = facts.kernel
+    yield _modules(kernel, _needed(facts))
+    yield from _nat_helpers(facts)
+    yield _capabilities(kernel)
+    yield _clock(kernel)
+    yield from _settings(facts)
+    if kernel.connections is not None and any(
+        bridge.datapath in ("", "system") for bridge in facts.switch.bridges
+    ):
+        yield connection_table("kernel", *kernel.connections, "sysctl net.netfilter.nf_conntrack_max")
+
+
+def _kinds(intent: Intent) -> set[str]:
+    return {node.kind for stored in intent.values() for node in stored.topology.nodes.values()}
+
+
+def _has_linux_bridges(facts: HostFacts) -> bool:
+    """Whether there are declared ones, or guests on the userspace datapath: see `checksum_detour.py`."""
+    kinds = _kinds(facts.intent)
+    userspace = any(
+        bridge.owner is not None and bridge.datapath == "netdev" for bridge in facts.switch.bridges
+    )
+    return "linux-bridge" in kinds or ("vm" in kinds and userspace)
+
+
+def _needed(facts: HostFacts) -> set[str]:
+    needed = {"veth", "tun"}  # ovs-vswitchd makes the userspace datapath's bridges of TUN/TAP devices
+    if _has_linux_bridges(facts):
+        needed.add("bridge")
+    if any(bridge.owner is not None and bridge.datapath == "system" for bridge in facts.switch.bridges):
+        needed |= {"openvswitch", "nf_conntrack"}
+    return needed
+
+
+def _modules(kernel: KernelFacts, needed: set[str]) -> FindingView:
+    missing = sorted(needed - kernel.loaded - kernel.found)
+    if missing:
+        return _finding(
+            check="modules",
+            level="warning",
+            found=f"these kernel modules are neither loaded nor installed: {', '.join(missing)}",
+            remedy=f"run 'modprobe {' '.join(missing)}', or install the kernel's modules",
+        )
+    return _finding(check="modules", level="ok", found=f"available: {', '.join(sorted(needed))}")
+
+
+def _nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
+    missing = sorted(facts.kernel.missing_helper_modules)
+    routers = (router for stored in facts.intent.values() for router in stored.topology.routers.values())
+    if missing and "openvswitch" in _needed(facts) and any(router.outside for router in routers):
+        yield _finding(
+            check="NAT helpers",
+            level="warning",
+            found=(
+                "FTP or TFTP transfers can fail through NAT, because the kernel cannot load these modules: "
+                f"{', '.join(missing)}"
+            ),
+            remedy=f"run 'modprobe -a {' '.join(missing)}', and restart the vswitchctl daemon",
+        )
+
+
+def _capabilities(kernel: KernelFacts) -> FindingView:
+    missing = [name for name, bit in CAPABILITIES.items() if not kernel.capabilities >> bit & 1]
+    if missing:
+        return _finding(
+            check="capabilities",
+            level="error",
+            found=f"the process lacks these capabilities: {', '.join(missing)}",
+            remedy="run vswitchctl as root, and check CapabilityBoundingSet in the systemd unit file",
+        )
+    return _finding(
+        check="capabilities", level="ok", found="vswitchctl has permission to create devices and namespaces"
+    )
+
+
+def _clock(kernel: KernelFacts) -> FindingView:
+    when = f"{datetime.fromtimestamp(kernel.now, UTC):%Y-%m-%d %H:%M:%SZ}"
+    if kernel.now < kernel.built:
+        return _finding(
+            check="clock",
+            level="error",
+            found=f"the clock shows {when}, which is before this version of vswitchctl was built",
+            remedy="set the clock, and enable time synchronisation: timedatectl set-ntp true",
+        )
+    if kernel.synchronised is False:
+        return _finding(
+            check="clock",
+            level="warning",
+            found=f"the clock shows {when} and is not synchronised",
+            remedy=(
+                "synchronise the clock with chrony or 'timedatectl set-ntp true', because certificates and "
+                "logs depend on the correct time"
+            ),
+        )
+    return _finding(check="clock", level="ok", found=when)
+
+
+def _settings(facts: HostFacts) -> Iterator[FindingView]:
+    kernel = facts.kernel
+    wrong = []
+    filters = [name for name in BRIDGE_FILTERS if kernel.sysctls.get(name) == "1"]
+    if filters and _has_linux_bridges(facts):
+        wrong.append(
+            _finding(
+                check="sysctls",
+                level="warning",
+                found=(
+                    "the host's firewall filters the frames that cross Linux bridges, because of the "
+                    f"sysctl setting {', '.join(filters)} = 1"
+                ),
+                remedy=(
+                    f"run 'sysctl -w {filters[0]}=0', or allow the bridged traffic in the firewall's "
+                    "FORWARD chain"
+                ),
+            )
+        )
+    if kernel.sysctls.get(RP_FILTER) == STRICT and "tun" in _kinds(facts.intent):
+        wrong.append(
+            _finding(
+                check="sysctls",
+                level="warning",
+                found=(
+                    f"strict reverse path filtering is enabled ({RP_FILTER} = 1). The host drops a "
+                    "packet from a TUN device if the route back to the packet's source uses another "
+                    "device"
+                ),
+                remedy=f"use loose reverse path filtering: sysctl -w {RP_FILTER}=2",
+            )
+        )
+    yield from wrong or [
+        _finding(check="sysctls", level="ok", found="no sysctl setting interferes with the networks")
+    ]

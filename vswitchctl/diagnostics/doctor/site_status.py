@@ -1,0 +1,131 @@
+"""Combine the health, the sync status and the errors of `doctor` into the status of a site."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence, Set
+from typing import Final
+
+from vswitchctl.diagnostics.health.problems import count_parts, group_faults
+from vswitchctl.drivers.dnsmasq.instance import process_name
+from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.health import Health, HealthView
+from vswitchctl.model.status import ProblemView, StatusView
+from vswitchctl.model.views import PartView, Status
+
+SEVERITIES: Final = ("down", "degraded", "unknown")
+
+SWITCH_CHECKS: Final = frozenset({"ovs-vswitchd", "Open vSwitch database"})
+"""These checks of doctor repeat the health of the kind 'switch'."""
+
+
+def site_status(
+    health: Sequence[HealthView],
+    topologies: Iterable[str],
+    parts: Sequence[PartView],
+    findings: Sequence[FindingView],
+    silent_topologies: Set[str] = frozenset(),
+) -> StatusView:
+    """Return the status of the site.
+
+    `parts` has the sync status of each topology on each host that replied. `silent_topologies` have a part
+    on a host that did not reply.
+    """
+    faults = [view for view in health if view.is_fault]
+    stopped_switches = {fault.host for fault in faults if fault.kind == "switch"}
+    faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
+    faulty_entities |= _links_of_faulty_vms(parts, faults)
+    # Doctor has a check for each dnsmasq that does not start, which repeats the health of its DHCP service.
+    stopped_services = {
+        (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
+        for fault in faults
+        if fault.kind == "dhcp"
+    }
+    findings = [finding for finding in findings if (finding.host, finding.check) not in stopped_services]
+    problems = [
+        *group_faults(faults),
+        *_sync_problems([part for part in parts if part.host not in stopped_switches], faulty_entities),
+        *_doctor_problems(findings, stopped_switches),
+    ]
+    names = set(topologies)
+    not_in_sync = {part.topology for part in parts if part.status is not Status.IN_SYNC} | silent_topologies
+    return StatusView(
+        healthy=not problems,
+        problems=tuple(sorted(problems, key=lambda problem: SEVERITIES.index(problem.severity))),
+        topologies=len(names),
+        topologies_in_sync=len(names - not_in_sync),
+        parts=tuple(count_parts(health)),
+        unchecked=tuple(view for view in health if view.health is Health.UNCHECKED),
+        warnings=sum(finding.level == "warning" and not finding.cause for finding in findings),
+    )
+
+
+def _links_of_faulty_vms(
+    parts: Iterable[PartView], faults: Iterable[HealthView]
+) -> set[tuple[str, str, str]]:
+    """Return the links that are not in sync because they are connected to a faulty VM interface."""
+    ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
+    return {
+        (part.host, part.topology, status.entity)
+        for part in parts
+        for status in part.entities
+        if status.entity.startswith("links/")
+        for end in status.entity.removeprefix("links/").split("--")
+        if (part.host, part.topology, end) in ends
+    }
+
+
+def _sync_problems(
+    parts: Iterable[PartView], faulty_entities: Set[tuple[str, str, str]]
+) -> Iterator[ProblemView]:
+    """Report the configuration that a host could not apply, unless a fault of the same entity explains it."""
+    parts_by_reason: dict[tuple[str, Status, str], list[PartView]] = defaultdict(list)
+    for part in parts:
+        unfinished = [entity for entity in part.entities if entity.status is part.status]
+        is_explained = bool(unfinished) and all(
+            (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
+        )
+        if part.status is not Status.IN_SYNC and not is_explained:
+            # A stale host has one reason for all of its topologies.
+            topology = "" if part.status is Status.STALE else part.topology
+            parts_by_reason[topology, part.status, part.reason].append(part)
+    for (topology, status, reason), similar_parts in parts_by_reason.items():
+        hosts = tuple(sorted({part.host for part in similar_parts}))
+        subject = f"topology {topology}" if topology else "the configuration"
+        yield ProblemView(
+            cause=f"sync:{topology}:{hosts[0]}",
+            kind="sync",
+            severity="down" if status is Status.FAILED else "unknown" if not topology else "degraded",
+            reason=f"{subject} is not in sync ({status})" + (f": {reason}" if reason else ""),
+            remedy=(
+                f"Show the affected objects: vswitchctl show topology {topology}"
+                if topology
+                else f"Show the details: vswitchctl doctor --host {hosts[0]}"
+            ),
+            hosts=hosts,
+            topology=topology,
+        )
+
+
+def _doctor_problems(findings: Iterable[FindingView], stopped_switches: Set[str]) -> Iterator[ProblemView]:
+    """Report the errors that do not come from the health, such as an expired certificate."""
+    errors_by_text: dict[tuple[str, str], list[FindingView]] = defaultdict(list)
+    for finding in findings:
+        repeats_health = finding.cause or (
+            finding.host in stopped_switches and finding.check in SWITCH_CHECKS
+        )
+        if finding.level == "error" and not repeats_health:
+            errors_by_text[finding.check, finding.found].append(finding)
+    for (check, text), errors in errors_by_text.items():
+        first = errors[0]
+        yield ProblemView(
+            cause=f"doctor:{check}:{first.host}:{first.topology}/{first.entity}",
+            kind="doctor",
+            severity="down",
+            reason=f"{check}: {text}",
+            remedy=first.remedy,
+            hosts=tuple(sorted({error.host for error in errors if error.host})),
+            topology=first.topology,
+            entity=first.entity,
+            source=first.source,
+        )

@@ -1,0 +1,112 @@
+"""Headers of one packet from text in Open vSwitch's match syntax, and back: ovs-fields(7). Pure.
+
+What is given goes to Open vSwitch as it is named here, so nothing passes that is not known as a field.
+"""
+
+from __future__ import annotations
+
+from vswitchctl.diagnostics.flows.would_match import ALIASES, PROTOCOLS, KnownFields, known_fields
+from vswitchctl.errors import UserError
+from vswitchctl.pipeline.fields import FIELDS
+from vswitchctl.pipeline.registers import REGISTERS
+
+Headers = dict[str, str]
+"""Fields by one name each ('nw_src', never 'ip_src'), protocols' words with ''."""
+
+LONGEST = 4096
+"""Characters; all fields that there are take half of it."""
+
+_SIX = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
+_WORDS = {(str(ethernet), str(number)): word for word, (ethernet, number) in PROTOCOLS.items() if number}
+_INNER = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
+"""Prefixes of fields that a packet has only inside a switch."""
+
+
+def headers_of(text: str) -> Headers:
+    """'tcp,ip_src=10.1.0.22,tcp_dst=80' as headers of one packet. Raises UserError."""
+    known_fields([port_apart(text)[0]])
+    words = [word.strip() for word in text.split(",") if word.strip()]
+    protocols = {word for word in words if word in PROTOCOLS}
+    headers: Headers = {"ip" if word == "ipv4" else word: "" for word in protocols}
+    for word in words:
+        if word not in protocols:
+            name, _, value = word.partition("=")
+            headers[_named(name, value, protocols)] = value
+    return _with_word(headers)
+
+
+def port_apart(text: str) -> tuple[str, str]:
+    """The text without in_port, and its value: it may be a device's name, which is no field's value.
+
+    Raises UserError where the text is too long for a packet's headers.
+    """
+    if len(text) > LONGEST:
+        raise UserError(
+            f"the description of the packet headers is too long ({len(text)} characters)",
+            f"use at most {LONGEST} characters",
+        )
+    words = [word.strip() for word in text.split(",")]
+    ports = [word.partition("=")[2] for word in words if word.startswith("in_port=")]
+    return ",".join(word for word in words if not word.startswith("in_port=")), "".join(ports[:1])
+
+
+def _named(name: str, value: str, protocols: set[str]) -> str:
+    name = ALIASES.get(name, name)
+    if name == "vlan":
+        name = "dl_vlan"
+    if name in ("nw_src", "nw_dst") and ":" in value:
+        name = name.replace("nw", "ipv6")
+    if name in ("tp_src", "tp_dst"):
+        word = next(word for word in ("tcp", "udp", "sctp") if {word, f"{word}6"} & protocols)
+        name = name.replace("tp", word)
+    if name in REGISTERS or name.startswith(_INNER):
+        raise UserError(
+            f"field '{name}' is not a packet header",
+            "to set the conntrack state, use --ct-state, --established or --connection",
+        )
+    if "/" in value:
+        raise UserError(
+            f"header '{name}={value}' has a mask, but a packet needs an exact value", "remove the mask"
+        )
+    return name
+
+
+def _with_word(headers: Headers) -> Headers:
+    """The protocol as a word: without it, Open vSwitch refuses `tcp_dst`."""
+    try:
+        pair = str(int(headers["dl_type"], 0)), str(int(headers["nw_proto"], 0))
+    except (KeyError, ValueError):
+        return headers
+    if pair in _WORDS:
+        headers = {_WORDS[pair]: "", **headers}
+        del headers["dl_type"], headers["nw_proto"]
+    return headers
+
+
+def protocol_word(headers: Headers) -> str:
+    """'tcp', 'icmp6', 'arp', ...: of the packet; '' where it says none."""
+    inner = [word for word in headers if word in PROTOCOLS and PROTOCOLS[word][1] is not None]
+    return next(iter((*inner, *(word for word in headers if word in PROTOCOLS))), "")
+
+
+def of_version(protocol: str, version: int) -> str:
+    """'tcp' -> 'tcp6' of IP version 6."""
+    return _SIX[protocol] if version == 6 else protocol
+
+
+def known_of(headers: Headers) -> KnownFields:
+    """What is known of a packet that Open vSwitch printed, without fields that are unknown here."""
+    return known_fields(
+        f"{name}={value}" if value else name
+        for name, value in headers.items()
+        if (name in PROTOCOLS if not value else name in FIELDS or name in ALIASES or name == "dl_vlan")
+    )
+
+
+def compatible(first: KnownFields, second: KnownFields) -> bool:
+    """Whether some packet may be both."""
+    return all(
+        any(not (a.value ^ b.value) & a.mask & b.mask for a in parts for b in second[field])
+        for field, parts in first.items()
+        if field in second
+    )

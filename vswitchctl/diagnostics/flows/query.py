@@ -1,0 +1,349 @@
+"""Filter, sort and paginate flows, and make their API views. Pure: flows in, views out, one at a time."""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from vswitchctl.diagnostics.flows.names import HostNames, Scope
+from vswitchctl.diagnostics.flows.packet_hits import hits
+from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields, oxm_fields, would_match
+from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.flow import CountedFlow, Flow, FlowKey, FlowTable, FlowValue, cookie
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE
+from vswitchctl.model.query import FlowPlace, FlowQuery
+from vswitchctl.model.state import Owner
+from vswitchctl.model.views import FlowView
+from vswitchctl.pipeline import cookies
+from vswitchctl.pipeline.actions import load
+from vswitchctl.pipeline.decode import describe
+from vswitchctl.pipeline.fields import IN_PORT
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
+from vswitchctl.pipeline.tables import TABLES
+from vswitchctl.pipeline.words import Names, action_words, match_words
+from vswitchctl.topology.nearest import one_of
+
+Drift = Literal["", "missing", "differs", "stale"]
+
+FlowTest = Callable[[FlowKey, bytes], bool]
+"""Whether a flow, as key and value, is selected."""
+
+MOST_WORDS = 4096
+"""Maximum number of texts cached while a query is answered."""
+
+_OWNER = cookies.without_rule((1 << 64) - 1)
+
+WINDOW = 1.0
+"""Seconds over which rates are measured where they are asked for without a window."""
+
+
+class FoundFlow(NamedTuple):
+    """A flow that was asked for. drift: of source=diff, see `FlowView`."""
+
+    bridge: str
+    flow: CountedFlow
+    drift: Drift = ""
+
+
+Rates = Mapping[tuple[str, FlowKey], CountedFlow]
+"""Earlier counters, by bridge and key."""
+
+
+class Selection:
+    """A query as tests of flows, cheapest first. Raises NotFound and UserError where it makes no sense."""
+
+    def __init__(self, query: FlowQuery, names: HostNames) -> None:
+        self._query = query
+        self._names = names
+        if query.rule is not None and query.acl is None and query.entity is None:
+            raise UserError(
+                "you specified a rule number, but no ACL name",
+                "specify the ACL, for example with --acl web (acl=web in the API)",
+            )
+        self._tables = None if query.table is None else _table_ids(query.table)
+        self._cookie = None if query.cookie is None else _cookie(query.cookie)
+        self._known: KnownFields = known_fields(query.match)
+        self._packet: KnownFields = {} if query.packet is None else known_fields([query.packet], whole=True)
+        asked = (
+            (query.tenant, names.tenant),
+            (query.network, names.network),
+            (query.port, names.port),
+            (query.acl, names.acl),
+            (query.entity, self._entity),
+        )
+        self._scopes = [find(text) for text, find in asked if text is not None]
+
+    @property
+    def bridges(self) -> tuple[str, ...]:
+        """Bridges that may have such flows."""
+        names, query = self._names, self._query
+        if query.topology is not None:
+            names.topology(query.topology)
+        if query.bridge is not None:
+            names.bridge(query.bridge)
+        return tuple(
+            name
+            for name, spec in sorted(names.bridges.items())
+            if query.bridge in (None, name) and query.topology in (None, spec.owner.topology)
+        )
+
+    def on(self, bridge: str, flows: Iterable[tuple[FlowKey, FlowValue]] | None = None) -> FlowTest:
+        """All conditions as one test, for flows of one bridge.
+
+        flows: all that it has, where those are wanted that the packet hits; else all that would match it.
+        """
+        tests: list[FlowTest] = []
+        topology = self._names.bridge(bridge).owner.topology
+        if self._tables is not None:
+            tests.append(_in_tables(self._tables))
+        if self._cookie is not None:
+            tests.append(_of_cookie(*self._cookie))
+        if self._query.rule is not None:
+            tests.append(_of_rule(self._query.rule, self._names.intent[topology]))
+        tests += [_in_scope(scope, bridge, topology) for scope in self._scopes]
+        tests += [_matching(fields) for fields in (self._known, self._packet) if fields]
+        if self._packet and flows is not None:
+            tables = self._tables
+            hit = hits((flow for flow in flows if tables is None or flow[0][0] in tables), self._packet)
+            tests.append(lambda key, value: key in hit)
+        return _all(tests)
+
+    def owners(self, bridge: str) -> frozenset[bytes] | None:
+        """First 6 bytes of the cookies of all selected flows; None where others may be selected, too."""
+        scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
+        alternatives = [_owners(scope) for scope in scopes]
+        if self._cookie is not None and self._cookie[1] & _OWNER == _OWNER:
+            alternatives.append(frozenset({self._cookie[0].to_bytes(8, "big")[:6]}))
+        return frozenset.intersection(*alternatives) if alternatives else None
+
+    def _entity(self, text: str) -> Scope:
+        """'two-tenants/networks/red-web', or 'networks/red-web' of any topology."""
+        names = self._names.intent
+        topology, _, entity = text.partition("/")
+        owners = [Owner(topology, entity)] if topology in names else [Owner(name, text) for name in names]
+        return Scope(frozenset(owners))
+
+
+def _table_ids(text: str) -> frozenset[int]:
+    """By names or numbers, with commas."""
+    ids = {table.name: table.id for table in TABLES}
+    table_ids = set()
+    for word in text.split(","):
+        if word.isdigit() and int(word) < 255:
+            table_ids.add(int(word))
+        elif word in ids:
+            table_ids.add(ids[word])
+        else:
+            raise NotFound(
+                f"OpenFlow table '{word}' does not exist",
+                one_of(word, list(ids), "use one of these tables:") or ", ".join(ids),
+            )
+    return frozenset(table_ids)
+
+
+def _cookie(text: str) -> tuple[int, int]:
+    value, slash, mask = text.partition("/")
+    try:
+        cookie_value = int(mask, 0) if slash else (1 << 64) - 1
+        return int(value, 0) & cookie_value, cookie_value
+    except ValueError:
+        raise UserError(
+            f"'{text}' is not a valid flow cookie",
+            "write the cookie as a number such as 0x76bf0859ed9b0000, or as COOKIE/MASK",
+        ) from None
+
+
+def _all(tests: Sequence[FlowTest]) -> FlowTest:
+    """One test of all. Each flow is tested: a generator for each would be most of the time."""
+    if not tests:
+        return lambda key, value: True
+    first = tests[0]
+    if len(tests) == 1:
+        return first
+    rest = _all(tests[1:])
+    return lambda key, value: first(key, value) and rest(key, value)
+
+
+def _of_rule(number: int, stored: Stored) -> FlowTest:
+    """Flows' values begin with their cookies, where rules of ACLs have their places, others their numbers."""
+    rules = [
+        (rule_cookie.number, rule_cookie.cookie.to_bytes(8, "big"))
+        for rule_cookie in cookies.rules_of(stored.topology, stored.places)
+    ]
+    marks, acls = {mark for rule, mark in rules if rule == number}, {mark[:6] for _, mark in rules}
+    numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}  # of a router, in any list
+    rule_bytes = {
+        one.to_bytes(cookies.RULE_BITS // 8, "big") for one in numbers if not one >> cookies.RULE_BITS
+    }
+    return lambda key, value: value[:8] in marks or (value[6:8] in rule_bytes and value[:6] not in acls)
+
+
+def _in_tables(tables: frozenset[int]) -> FlowTest:
+    return lambda key, value: key[0] in tables
+
+
+def _of_cookie(expected: int, mask: int) -> FlowTest:
+    return lambda key, value: (cookie(value) ^ expected) & mask == 0
+
+
+def _matching(known: KnownFields) -> FlowTest:
+    return lambda key, value: would_match(key[3:], known)
+
+
+def _in_scope(scope: Scope, bridge: str, topology: str) -> FlowTest:
+    """Flows of its owners, and those that match or load a network or a port of it."""
+    owned = _owners(scope)
+    tags = [tag for of, tag in scope.tags if of == topology]
+    ports = scope.ports.get(bridge, frozenset())
+    if not tags and not ports:
+        return lambda key, value: value[:6] in owned
+    loads = [_loaded(NETWORK, tag) for tag in tags] + [_loaded(OUT_PORT, port) for port in ports]
+    registers = {
+        NETWORK.field.header & ~0x1FF: (NETWORK.mask, frozenset(tags)),
+        OUT_PORT.field.header & ~0x1FF: (OUT_PORT.mask, ports),
+        IN_PORT.header & ~0x1FF: (-1, ports),
+    }
+
+    def test(key: FlowKey, value: bytes) -> bool:
+        if value[:6] in owned or any(action in value for action in loads):
+            return True
+        for name, number, mask in oxm_fields(key[3:]):
+            bits, allowed = registers.get(name, (0, frozenset()))
+            if allowed and mask & bits and number & bits in allowed:
+                return True
+        return False
+
+    return test
+
+
+def _owners(scope: Scope) -> frozenset[bytes]:
+    return frozenset(map(cookies.beginning, scope.owners))
+
+
+def _loaded(bits: Bits, value: int) -> bytes:
+    """The bytes of the action in a flow."""
+    return b"".join(part for part in load(bits, value).parts if isinstance(part, bytes))
+
+
+def differences(desired: FlowTable, observed: Iterable[CountedFlow]) -> Iterator[tuple[CountedFlow, Drift]]:
+    """Drift: flows that are not as declared, and how; without foreign and learned ones."""
+    missing = dict(desired)
+    for flow in observed:
+        mark = cookie(flow.value)
+        declared = missing.pop(flow.key, None)
+        if declared is None and cookies.is_ours(mark) and not cookies.is_learned(mark):
+            yield flow, "stale"
+        elif declared is not None and declared != flow.value:
+            yield flow, "differs"
+    yield from ((counted(key, value), "missing") for key, value in missing.items())
+
+
+def counted(key: FlowKey, value: bytes) -> CountedFlow:
+    """A flow that is in no switch."""
+    return CountedFlow(key, value, 0, 0, 0.0)
+
+
+def in_order(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rates) -> Iterator[FoundFlow]:
+    """Sorted and paginated as the query wants; holds all flows only where it must."""
+    if query.sort == "none":
+        return itertools.islice(flows, query.limit)
+    rank = _rank(query.sort, earlier)
+    if query.after is not None:
+        after = query.after
+        flows = (match for match in flows if _place(match) > after)
+    if query.limit is not None:
+        return iter(heapq.nsmallest(query.limit, flows, key=rank))
+    return iter(sorted(flows, key=rank))
+
+
+def _rank(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[object, ...]]:
+    first: dict[str, Callable[[FoundFlow], float]] = {
+        "packets": lambda match: -match.flow.packets,
+        "bytes": lambda match: -match.flow.octets,
+        "age": lambda match: match.flow.seconds,
+        "rate": lambda match: -(rates(match, earlier)[0] or 0.0),
+    }
+    return _place if sort not in first else lambda match: (first[sort](match), *_place(match))
+
+
+def _place(match: FoundFlow) -> FlowPlace:
+    key = match.flow.key
+    return match.bridge, key[0], -int.from_bytes(key[1:3], "big"), key[3:]
+
+
+def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]:
+    """Packets and bytes a second since the moment before, by the switch's own clock."""
+    former = earlier.get((match.bridge, match.flow.key))
+    if former is None or match.flow.seconds <= former.seconds:
+        return None, None
+    seconds = match.flow.seconds - former.seconds
+    return (
+        round(max(0, match.flow.packets - former.packets) / seconds, 3),
+        round(max(0, match.flow.octets - former.octets) / seconds, 3),
+    )
+
+
+@dataclass
+class FlowViewer:
+    """Shows flows of one host. owners: cookie without its rule -> entity, of what is declared now."""
+
+    names: HostNames
+    owners: Mapping[int, Owner]
+    before: Rates = field(default_factory=dict)
+    _bridges: dict[str, Names] = field(default_factory=dict)
+    _words: dict[tuple[str, str], str] = field(default_factory=dict)
+
+    def view(self, match: FoundFlow) -> FlowView:
+        decoded = describe(Flow(match.flow.key, match.flow.value))
+        names = self._bridges.get(match.bridge)
+        if names is None:
+            names = self._bridges[match.bridge] = self.names.of_bridge(match.bridge)
+        owner, number = cookies.resolve(decoded.cookie, self.owners) or (None, 0)
+        if cookies.is_learned(decoded.cookie):
+            owner = self._learned_from(match.bridge, decoded.actions_text)
+        packets, octets = rates(match, self.before)
+        does = self._does(match.bridge, decoded.actions_text)
+        return FlowView(
+            host=self.names.host,
+            bridge=match.bridge,
+            table=decoded.table_name,
+            table_id=match.flow.key[0],
+            priority=decoded.priority,
+            match=decoded.match_text,
+            actions=decoded.actions_text,
+            words=f"{match_words(decoded.match_text, names)} → {does}",
+            cookie=f"0x{decoded.cookie:016x}",
+            entity=owner.text if owner is not None else "",
+            rule=cookies.shown_rule(owner, number),
+            source=self.names.source(owner, number) if owner is not None else None,
+            packets=match.flow.packets,
+            bytes=match.flow.octets,
+            packets_per_second=packets,
+            bytes_per_second=octets,
+            age=round(match.flow.seconds, 3),
+            idle_timeout=decoded.idle_timeout,
+            hard_timeout=decoded.hard_timeout,
+            drift=match.drift,
+        ).at(match.flow.key[3:])
+
+    def _does(self, bridge: str, actions: str) -> str:
+        """Actions in words, cached: many flows do the same."""
+        key = bridge, actions
+        if key not in self._words:
+            if len(self._words) >= MOST_WORDS:
+                self._words.clear()
+            self._words[key] = action_words(actions, self._bridges[bridge])
+        return self._words[key]
+
+    def _learned_from(self, bridge: str, actions: str) -> Owner | None:
+        """Of a flow that the switch learned: the port that it leads to."""
+        port = _LEARNED_PORT.search(actions)
+        return None if port is None else self.names.port_owners.get((bridge, int(port[1], 0)))
+
+
+_LEARNED_PORT = re.compile(r"load:(\w+)->reg1\[")

@@ -1,0 +1,118 @@
+"""The single source of a host's health. It runs the observers on request, and caches their results."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
+from typing import Final
+
+from vswitchctl.diagnostics.health.observer import HostSnapshot, Observer
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.model.health import Health, HealthView, PartKind, host_cause, switch_cause
+from vswitchctl.time_scale import scaled
+
+LOG = logging.getLogger(__name__)
+
+CACHE_INTERVAL: Final = scaled(1.0)
+"""A result is reused for this many seconds, which limits the rate of probes."""
+
+OBSERVATION_TIMEOUT: Final = scaled(3.0)
+"""The parts of an observer that needs more seconds than this are reported as unknown."""
+
+
+@dataclass(slots=True)
+class _Observation:
+    """One run of an observer. `pass_number` identifies the reconcile pass on which the run is based."""
+
+    pass_number: int
+    deadline: float
+    views: Future[tuple[HealthView, ...]] = field(default_factory=Future)
+    finished_at: float = 0.0
+
+    def is_reusable(self, observer: Observer, pass_number: int) -> bool:
+        if not self.views.done():
+            return True
+        is_recent = time.monotonic() - self.finished_at < CACHE_INTERVAL
+        return observer.is_cached and is_recent and pass_number == self.pass_number
+
+
+class HealthMonitor:
+    """Reports the health of this host's parts. Any thread may use it."""
+
+    def __init__(self, snapshot: Callable[[], HostSnapshot], observers: Iterable[Observer]) -> None:
+        self._snapshot = snapshot
+        self._observers = tuple(observers)
+        self._lock = threading.Lock()
+        self._observations: dict[Observer, _Observation] = {}
+
+    def views(self, kinds: Collection[PartKind] = ()) -> tuple[HealthView, ...]:
+        """Return the health of the parts of these kinds, or of all parts if no kind is given.
+
+        The call takes at most OBSERVATION_TIMEOUT. An observation that fails is reported as unknown.
+        """
+        snapshot = self._snapshot()
+        observers = [
+            observer for observer in self._observers if not kinds or not set(observer.kinds).isdisjoint(kinds)
+        ]
+        with self._lock:
+            observations = {observer: self._start(observer, snapshot) for observer in observers}
+        views: list[HealthView] = []
+        for observer, observation in observations.items():
+            if wait([observation.views], max(0.0, observation.deadline - time.monotonic())).done:
+                views += observation.views.result()
+            else:
+                reason = f"the health check did not finish within {OBSERVATION_TIMEOUT:g} seconds"
+                views += _unknown_parts(observer, snapshot, reason)
+        return tuple(view for view in views if not kinds or view.kind in kinds)
+
+    def _start(self, observer: Observer, snapshot: HostSnapshot) -> _Observation:
+        """Start an observation, unless one is running or has just finished."""
+        observation = self._observations.get(observer)
+        if observation is None or not observation.is_reusable(observer, snapshot.last_pass.number):
+            observation = _Observation(snapshot.last_pass.number, time.monotonic() + OBSERVATION_TIMEOUT)
+            self._observations[observer] = observation
+            arguments = (observer, snapshot, observation)
+            threading.Thread(target=_observe, args=arguments, name="health", daemon=True).start()
+        return observation
+
+
+def _observe(observer: Observer, snapshot: HostSnapshot, observation: _Observation) -> None:
+    try:
+        views = tuple(_completed(view, snapshot) for view in observer.observe(snapshot))
+    except (VswitchctlError, OSError) as error:
+        views = _unknown_parts(observer, snapshot, str(error))
+    except Exception as error:  # A defect in one observer must not hide the results of the others.
+        LOG.exception("a defect in vswitchctl stopped the health check '%s'", observer.kinds[0])
+        views = _unknown_parts(observer, snapshot, f"vswitchctl has a defect ({type(error).__name__})")
+    observation.finished_at = time.monotonic()
+    observation.views.set_result(views)
+
+
+def _completed(view: HealthView, snapshot: HostSnapshot) -> HealthView:
+    """Add the host, the source line and a default cause, so that the observers do not have to."""
+    stored = snapshot.intent.get(view.topology)
+    host = view.host or snapshot.host
+    source = view.source or (stored.source(view.entity) if stored and view.entity else None)
+    cause = view.cause or f"{view.kind}:{host}:{view.topology}/{view.entity}:{view.name}"
+    return view.model_copy(update={"host": host, "source": source, "cause": cause if view.is_fault else ""})
+
+
+def _unknown_parts(observer: Observer, snapshot: HostSnapshot, reason: str) -> tuple[HealthView, ...]:
+    """Return one view for each kind that the observer could not observe."""
+    return tuple(
+        HealthView(
+            host=snapshot.host,
+            kind=kind,
+            name="",
+            health=Health.UNKNOWN,
+            reason=f"host {snapshot.host} cannot run the health check '{kind}': {reason}",
+            remedy="Read the daemon's log on that host: journalctl -u vswitchctl",
+            cause=f"observation:{snapshot.host}:{observer.kinds[0]}",
+            explained_by=(switch_cause(snapshot.host), host_cause(snapshot.host)),
+        )
+        for kind in observer.kinds
+    )

@@ -1,0 +1,53 @@
+"""The interface between the health monitor and the code that observes one kind of part."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.inventory.switch_state import SwitchStateService
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.model.health import HealthView, PartKind
+from vswitchctl.model.intent import Intent
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.passes import Pass
+from vswitchctl.settings import Settings
+from vswitchctl.time_scale import scaled
+
+PROBE_TIMEOUT: Final = scaled(1.0)
+"""An observer waits this many seconds for the replies to its probes. It repeats the probes meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
+class HealthSources:
+    """The drivers and services from which observers read."""
+
+    settings: Callable[[], Settings]
+    loop: Loop
+    appctl: Unixctl
+    switch_state: SwitchStateService
+    peers: Peers | None
+
+
+@dataclass(frozen=True, slots=True)
+class HostSnapshot:
+    """The topologies that have a part on this host, and the result of the last reconcile pass."""
+
+    host: str
+    intent: Intent
+    last_pass: Pass
+
+
+@dataclass(frozen=True, slots=True)
+class Observer:
+    """A function that returns the health of all parts of some kinds on this host.
+
+    The monitor calls `observe` in a thread of its own, and never twice at the same time. The function may
+    raise VswitchctlError or OSError. If the host has no such parts, the function must not do any I/O.
+    """
+
+    kinds: tuple[PartKind, ...]
+    observe: Callable[[HostSnapshot], Iterable[HealthView]]
+    is_cached: bool = True

@@ -1,0 +1,58 @@
+"""Group the faults of a site by their cause, so that one cause is one problem."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import get_args
+
+from vswitchctl.diagnostics.health.root_causes import by_cause, root_causes
+from vswitchctl.model.health import Health, HealthView, PartKind, worst_health
+from vswitchctl.model.status import PartCount, ProblemView
+
+
+def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
+    """Return one problem for each cause that no other cause explains."""
+    faults_by_cause = by_cause(view for view in views if view.is_fault)
+    own_faults: dict[str, list[HealthView]] = defaultdict(list)
+    consequences: dict[str, list[HealthView]] = defaultdict(list)
+    for cause, root in root_causes(faults_by_cause).items():
+        faults = faults_by_cause[cause]
+        (own_faults if root == cause else consequences)[root] += faults
+    return [_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
+
+
+def _problem(cause: str, faults: Sequence[HealthView], consequences: Sequence[HealthView]) -> ProblemView:
+    worst = worst_health(faults) or faults[0]
+    # Several hosts may report the same part. One of their reasons is enough.
+    reasons: dict[tuple[str, ...], str] = {}
+    for fault in (worst, *faults, *consequences):
+        reasons.setdefault((fault.cause, fault.topology, fault.entity, fault.name), fault.reason)
+    other_reasons = dict.fromkeys(reason for reason in reasons.values() if reason != worst.reason)
+    return ProblemView(
+        cause=cause,
+        kind=worst.kind,
+        severity=worst.health.value,
+        reason=worst.reason,
+        remedy=worst.remedy,
+        hosts=tuple(sorted({fault.host for fault in faults})),
+        topology=worst.topology,
+        entity=worst.entity,
+        source=worst.source,
+        consequences=tuple(other_reasons),
+    )
+
+
+def count_parts(views: Sequence[HealthView]) -> Iterator[PartCount]:
+    """Count the parts of each kind that the site has."""
+    for kind in get_args(PartKind):
+        parts = [view for view in views if view.kind == kind and view.name]
+        if parts:
+            yield PartCount(
+                kind=kind,
+                total=len(parts),
+                working=sum(part.health is Health.OK for part in parts),
+                faulty=sum(part.is_fault for part in parts),
+                inactive=sum(part.health is Health.INACTIVE for part in parts),
+                unchecked=sum(part.health is Health.UNCHECKED for part in parts),
+            )

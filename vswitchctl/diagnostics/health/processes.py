@@ -1,0 +1,94 @@
+"""Observe this host's daemon and its Open vSwitch."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Final
+
+from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot, Observer
+from vswitchctl.drivers.ovsdb.place import start_remedy
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.errors import Unreachable
+from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.settings import Settings
+from vswitchctl.time_scale import scaled
+
+SWITCH_TIMEOUT: Final = scaled(2.5)
+"""ovs-vswitchd counts as stopped if it does not reply within this many seconds."""
+
+
+def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Observer]:
+    """Return the observers. `process_problems` describes the servers of this host that keep failing."""
+    return [
+        Observer(("host",), partial(_observe_host, sources, process_problems)),
+        # Readers use the switch only if it works. An outdated "ok" would make them wait for long timeouts.
+        Observer(("switch",), partial(_observe_switch, sources), is_cached=False),
+    ]
+
+
+def _observe_host(
+    sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HostSnapshot
+) -> Iterator[HealthView]:
+    host = snapshot.host
+    problems = [*process_problems(), *(["its reconcile loop hangs"] if sources.loop.lock.hang() else [])]
+    if not problems:
+        yield HealthView(kind="host", name=host, health=Health.OK)
+        return
+    yield HealthView(
+        kind="host",
+        name=host,
+        health=Health.DEGRADED,
+        reason=f"host {host} has a problem: {'; '.join(problems)}",
+        remedy=f"Show the details: vswitchctl doctor --host {host}",
+        cause=f"processes:{host}",
+        explained_by=(switch_cause(host), host_cause(host)),
+    )
+
+
+def _observe_switch(sources: HealthSources, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    """Return the health of Open vSwitch.
+
+    The result also has a copy of that view for each bridge that depends on Open vSwitch. The copies have an
+    empty name.
+    """
+    switch = _switch_health(sources, snapshot)
+    yield switch
+    for name, bridge in snapshot.last_pass.desired.ovs.bridges.items():
+        if _is_local(sources, name):
+            fields = {"topology": bridge.owner.topology, "entity": bridge.owner.entity}
+            yield switch.model_copy(update={**fields, "name": "", "ports": (), "blocks": ()})
+
+
+def _switch_health(sources: HealthSources, snapshot: HostSnapshot) -> HealthView:
+    host, settings = snapshot.host, sources.settings()
+    switch = partial(HealthView, kind="switch", name="Open vSwitch", cause=switch_cause(host))
+    try:
+        Unixctl(settings.ovs_rundir, SWITCH_TIMEOUT)("version")
+    except Unreachable as error:
+        ports = [key for key in snapshot.last_pass.desired.ovs.ports if _is_local(sources, key.bridge)]
+        return switch(
+            health=Health.DOWN,
+            reason=f"ovs-vswitchd is stopped on host {host}, so its bridges forward no new traffic"
+            f" ({error.message})",
+            remedy=_restart_remedy(host, settings),
+            ports=tuple(key.name for key in ports),
+            blocks=tuple(Blockage(bridge=key.bridge, port=key.name) for key in ports),
+        )
+    if sources.loop.ovs.connected:
+        return switch(health=Health.OK)
+    return switch(
+        health=Health.DEGRADED,
+        reason=f"ovsdb-server does not reply on host {host}, so traffic continues but no port can change",
+        remedy=_restart_remedy(host, settings),
+    )
+
+
+def _restart_remedy(host: str, settings: Settings) -> str:
+    command = start_remedy(settings.ovs_remote).removeprefix("start Open vSwitch: ")
+    return f"If the process exists but hangs, end it. Then start Open vSwitch on host {host}: {command}"
+
+
+def _is_local(sources: HealthSources, bridge: str) -> bool:
+    """Check that the bridge is on this host, and not on a remote switch that this host manages."""
+    return sources.loop.at(bridge) is sources.loop

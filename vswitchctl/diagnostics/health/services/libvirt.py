@@ -1,0 +1,45 @@
+"""Observe the libvirt daemons of this host."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.model.health import Health, HealthView, libvirt_cause
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import libvirt_names
+from vswitchctl.model.topology import Vm
+from vswitchctl.reconcile.loop import Loop
+
+LIBVIRT_TIMEOUT = 2 * PROBE_TIMEOUT
+
+START_REMEDY = "Start libvirt: systemctl restart libvirtd (with modular daemons, restart virtqemud.socket)."
+
+
+def needs_libvirt(intent: Intent) -> bool:
+    """Check whether a topology has VMs, or a network that VMs can join by name."""
+    return any(
+        libvirt_names(stored.topology) or Vm in map(type, stored.topology.nodes.values())
+        for stored in intent.values()
+    )
+
+
+def observe_libvirt(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    """Yield one view for each libvirt URI, unless no topology needs libvirt."""
+    if loop.domains is None or not needs_libvirt(snapshot.intent):
+        return
+    for uri, problem in sorted(loop.domains.liveness.problems(LIBVIRT_TIMEOUT).items()):
+        if not problem:
+            yield HealthView(kind="libvirt", name=uri, health=Health.OK)
+            continue
+        yield HealthView(
+            kind="libvirt",
+            name=uri,
+            health=Health.DOWN,
+            reason=f"libvirt at {uri} does not reply on host {snapshot.host} ({problem}). Running VMs keep "
+            "their network, but no VM can start, stop or migrate",
+            remedy=" ".join(
+                (START_REMEDY, f"If {uri} is not the correct libvirt URI, set VSWITCHCTL_LIBVIRT_URIS.")
+            ),
+            cause=libvirt_cause(snapshot.host),
+        )

@@ -1,0 +1,284 @@
+"""Observe the interfaces of the VMs on this host. docs/design/virtual-machines.md explains the probes."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from vswitchctl.compiler.vifs import PLUGGABLE
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache, is_applied
+from vswitchctl.diagnostics.health.services.vm_expectations import (
+    ExpectedInterface,
+    RefusedNic,
+    expected_interfaces,
+)
+from vswitchctl.diagnostics.health.services.vm_history import VmHistory, is_running
+from vswitchctl.diagnostics.health.services.vm_verdicts import (
+    WORKING,
+    Verdict,
+    judge_absent_vm,
+    judge_addresses,
+    judge_missing_nic,
+    judge_mtu,
+    judge_nic,
+    judge_refused_nic,
+)
+from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
+from vswitchctl.features.dhcp.health import dhcp_cause
+from vswitchctl.memo import Latest
+from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.model.health import FAULTS, Blockage, Health, HealthView, libvirt_cause, switch_cause
+from vswitchctl.model.members import is_ours
+from vswitchctl.model.state import DesiredState, Owner, PortKey
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.time_scale import scaled
+
+START_TIMEOUT: Final = scaled(5.0)
+"""An interface is not reported as faulty for this many seconds after its VM starts, resumes or arrives."""
+
+REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
+"""A VM gets more time than a switch or a router, because it may have to wait for a CPU of a busy host."""
+
+READ_TIMEOUT: Final = scaled(0.5)
+"""The observer waits this many seconds for libvirt to describe VMs again."""
+
+MAX_READS: Final = 50
+"""One observation reads at most this many VMs again. Later observations read the other VMs in turn."""
+
+_Expected = ExpectedInterface | RefusedNic
+
+
+class _Domains:
+    """An index of libvirt's domains by UUID, and by name if the name is unique."""
+
+    def __init__(self, observed: ObservedDomains) -> None:
+        self.silent = observed.silent
+        self.own_networks = {network.name for network in observed.networks if is_ours(network.uuid)}
+        self._domains: dict[str, Domain | None] = {}
+        for domain in observed.domains:
+            self._domains[domain.name] = None if domain.name in self._domains else domain
+        self._domains.update((domain.uuid, domain) for domain in observed.domains)
+
+    def get(self, name_or_uuid: str) -> Domain | None:
+        return self._domains.get(name_or_uuid)
+
+
+@dataclass(slots=True)
+class _Evidence:
+    """The measurements of one observation. `senders` has an entry for each TAP device that was probed."""
+
+    snapshot: HostSnapshot
+    ports: Mapping[Owner, Sequence[PortKey]]
+    mtus: Mapping[str, int] = field(default_factory=dict)
+    senders: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    is_complete: bool = True
+
+
+class InterfaceObserver:
+    """Probes the running VMs, and combines their replies with what libvirt and the last pass report."""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+        self._expected = TopologyCache(expected_interfaces)
+        self._index = Latest(_Domains)
+        self._ports = Latest(_ports_by_owner)
+        self._unread = deque[str]()
+        self._history = VmHistory()
+        last_pass = loop.current()[0]
+        self._history.record(last_pass, last_pass)
+        loop.watch(self._history)
+
+    def observe(self, snapshot: HostSnapshot) -> list[HealthView]:
+        """Return one view for each interface and each refused NIC."""
+        parts, driver = list(self._expected.items(snapshot)), self._loop.domains
+        if not parts or driver is None:
+            return []
+        domains = self._index(driver.read())
+        evidence = self._measure(parts, domains, snapshot)
+        verdicts = [self._judge(part, domains, evidence) for part in parts]
+        # A VM may have stopped during the probes, and libvirt sends no event for a changed link state.
+        doubtful = {
+            domain.uuid
+            for part, verdict in zip(parts, verdicts, strict=True)
+            if verdict.health in FAULTS or (isinstance(part, ExpectedInterface) and not part.interface.ip)
+            if (domain := domains.get(part.domain)) is not None and domain.active
+        }
+        if doubtful:
+            driver.refresh(self._next_reads(doubtful), READ_TIMEOUT)
+            domains = self._index(driver.read())
+            verdicts = [self._judge(part, domains, evidence) for part in parts]
+        return [
+            _view(part, verdict, domains, evidence) for part, verdict in zip(parts, verdicts, strict=True)
+        ]
+
+    def _next_reads(self, uuids: set[str]) -> set[str]:
+        """Return the VMs whose turn it is to be read again."""
+        self._unread = deque(dict.fromkeys(uuid for uuid in (*self._unread, *uuids) if uuid in uuids))
+        batch = list(self._unread)[:MAX_READS]
+        self._unread.rotate(-len(batch))
+        return set(batch)
+
+    def _measure(self, parts: Sequence[_Expected], domains: _Domains, snapshot: HostSnapshot) -> _Evidence:
+        evidence = _Evidence(snapshot, self._ports(snapshot.last_pass.desired))
+        plugged = [
+            (part, nic.device)
+            for part in parts
+            if isinstance(part, ExpectedInterface)
+            if (domain := domains.get(part.domain)) is not None and is_running(domain)
+            if (nic := _nic(domain, part.mac)) is not None and nic.type in PLUGGABLE and nic.device
+        ]
+        if plugged:
+            evidence.mtus = read_mtus({device for _, device in plugged})
+        addressed = [(part, device) for part, device in plugged if part.interface.ip]
+        if addressed:
+            # The import of os-ken's packet library is slow, so a host without VMs avoids it.
+            from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
+
+            former_addresses = self._history.former_addresses
+            targets = [
+                ProbeTarget(device, part.mac, part.tag, part.interface.ip, former_addresses(part.mac))
+                for part, device in addressed
+            ]
+            result = probe_interfaces(targets, REPLY_TIMEOUT)
+            evidence.senders, evidence.is_complete = result.senders, result.is_complete
+        return evidence
+
+    def _judge(self, part: _Expected, domains: _Domains, evidence: _Evidence) -> Verdict:
+        domain = domains.get(part.domain)
+        if domain is None or domain.unread or not is_running(domain):
+            return judge_absent_vm(domain, libvirt_replies=not domains.silent)
+        if isinstance(part, RefusedNic):
+            return judge_refused_nic(part)
+        nic = _nic(domain, part.mac)
+        if nic is None:
+            verdict = judge_missing_nic(part, domain)
+        else:
+            verdict = self._judge_running(part, domain, nic, domains, evidence)
+        if verdict.health not in FAULTS:
+            return verdict
+        if not is_applied(part.owner.topology, evidence.snapshot.intent, evidence.snapshot.last_pass):
+            return Verdict(Health.INACTIVE, "the topology of this VM has not been applied yet")
+        if nic is not None and nic.link_up and self._history.age(domain, nic) < START_TIMEOUT:
+            return Verdict(Health.INACTIVE, "the VM has just started")
+        return verdict
+
+    def _judge_running(
+        self,
+        part: ExpectedInterface,
+        domain: Domain,
+        nic: DomainInterface,
+        domains: _Domains,
+        evidence: _Evidence,
+    ) -> Verdict:
+        """Return the worst verdict on an interface of a running VM."""
+        if nic.type not in PLUGGABLE:
+            return Verdict(
+                Health.UNCHECKED, f"the VM has a NIC of type '{nic.type}', which bypasses the switch"
+            )
+        if domain.uri in domains.silent and nic.device not in evidence.mtus:
+            return Verdict(Health.UNCHECKED, "the VM has lost its TAP device, and libvirt does not say why")
+        verdicts = [
+            judge_nic(part, domain.name, nic, domains.own_networks),
+            _judge_port(part, evidence),
+            self._judge_replies(part, nic, evidence),
+            judge_mtu(part, nic.device, evidence.mtus.get(nic.device)),
+        ]
+        return min(verdicts, key=lambda verdict: _ORDER[verdict.health])
+
+    def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
+        if not part.interface.ip:
+            return WORKING
+        if nic.device not in evidence.senders:
+            return Verdict(Health.INACTIVE, "the VM has just started")
+        verdict = judge_addresses(
+            part, evidence.senders[nic.device], self._history.former_addresses(part.mac)
+        )
+        if verdict.health in FAULTS and not evidence.is_complete:
+            return Verdict(
+                Health.UNCHECKED,
+                (
+                    "the connectivity of the VM cannot be checked, because an ARP flood on the host may "
+                    "hide the VM's ARP replies"
+                ),
+            )
+        return verdict
+
+
+_ORDER: Final = {
+    health: position
+    for position, health in enumerate(
+        (Health.DOWN, Health.DEGRADED, Health.UNCHECKED, Health.INACTIVE, Health.OK)
+    )
+}
+
+
+def _nic(domain: Domain, mac: str) -> DomainInterface | None:
+    return next((nic for nic in domain.interfaces if nic.mac == mac), None)
+
+
+def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
+    """Report a NIC that the last reconcile pass refused or failed to connect."""
+    snapshot = evidence.snapshot
+    last_pass = snapshot.last_pass
+    outcome = last_pass.outcomes.get(part.owner.topology)
+    ports = evidence.ports.get(part.link, ())
+    if outcome is None or (ports and last_pass.ovs is not None and ports[0] in last_pass.ovs.ofports):
+        return WORKING
+    remark = outcome.remarks.get(part.link)
+    reason = (
+        outcome.failures.get(part.link)
+        or outcome.pending.get(part.owner)
+        or (remark.reason if remark is not None and remark.status == "pending" else "")
+    )
+    if not reason:
+        return WORKING
+    return Verdict(
+        Health.DOWN,
+        f"the VM is not connected to network {part.interface.network}: {reason}",
+        f"Show the details: vswitchctl show topology {part.owner.topology}",
+        explained_by=(switch_cause(snapshot.host), libvirt_cause(snapshot.host)),
+    )
+
+
+def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
+    ports = defaultdict[Owner, list[PortKey]](list)
+    for key, port in desired.ovs.ports.items():
+        if port.vif is not None or port.type == "patch":  # A VLAN interface has a patch port.
+            ports[port.owner].append(key)
+    return ports
+
+
+def _view(part: _Expected, verdict: Verdict, domains: _Domains, evidence: _Evidence) -> HealthView:
+    host, domain = evidence.snapshot.host, domains.get(part.domain)
+    vm = domain.name if domain is not None else part.name.partition(":")[0]
+    ports: Sequence[PortKey] = ()
+    explained_by = verdict.explained_by
+    if isinstance(part, ExpectedInterface):
+        ports = evidence.ports.get(part.link, ())
+        if verdict.lacks_lease:
+            explained_by += (dhcp_cause(host, part.owner.topology, part.interface.network),)
+    loses_packets = verdict.health is Health.DOWN or verdict.max_packet or verdict.ip_version
+    return HealthView(
+        kind="vm-interface",
+        name=part.name,
+        topology=part.owner.topology,
+        entity=part.owner.entity,
+        health=verdict.health,
+        reason=verdict.reason(vm, host),
+        remedy=verdict.remedy,
+        ports=tuple(port.name for port in ports),
+        explained_by=explained_by,
+        blocks=tuple(
+            Blockage(
+                bridge=port.bridge,
+                port=port.name,
+                larger_than=verdict.max_packet,
+                ip_version=verdict.ip_version,
+            )
+            for port in ports
+            if loses_packets
+        ),
+    )

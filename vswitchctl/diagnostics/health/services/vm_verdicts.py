@@ -1,0 +1,194 @@
+"""Judge a VM interface by the state of its NIC, and by the addresses that the VM uses. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
+
+from vswitchctl.diagnostics.health.services.vm_expectations import ExpectedInterface, RefusedNic
+from vswitchctl.model.domains import Domain, DomainInterface
+from vswitchctl.model.health import Health
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The health of an interface. `problem` is a sentence that begins with 'the VM'.
+
+    `lacks_lease` is set if a stopped DHCP service would explain the fault. `max_packet` is set if only larger
+    packets are lost. `ip_version` is set if only packets of that version are lost. `explained_by` has the
+    same meaning as in a HealthView.
+    """
+
+    health: Health
+    problem: str = ""
+    remedy: str = ""
+    lacks_lease: bool = False
+    max_packet: int = 0
+    ip_version: int = 0
+    explained_by: tuple[str, ...] = ()
+
+    def reason(self, vm: str, host: str) -> str:
+        """Return the problem with the names of the VM and its host as the subject."""
+        return self.problem.replace("the VM", f"VM {vm} on host {host}", 1)
+
+
+WORKING = Verdict(Health.OK)
+
+
+def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
+    """Judge the interface of a VM that is not known to run on this host. That is never a fault."""
+    if domain is None and libvirt_replies:
+        return Verdict(Health.INACTIVE, "the VM is not defined in libvirt")
+    if domain is None or domain.unread:
+        return Verdict(
+            Health.UNCHECKED, "the VM cannot be checked, because libvirt returns no details of the VM"
+        )
+    state = "migrating" if domain.migration else "starting" if domain.starting else domain.state
+    return Verdict(Health.INACTIVE, f"the VM is not running ({state})")
+
+
+def judge_refused_nic(nic: RefusedNic) -> Verdict:
+    """Judge a running VM's NIC that could not join its network."""
+    problem, _, remedy = nic.reason.partition("; ")
+    remedy = f"{remedy[:1].upper()}{remedy[1:]}." if remedy else "Correct the NIC in the VM's XML."
+    causes = (nic.cause,) if nic.cause else ()
+    return Verdict(Health.DOWN, f"the VM has no network: {problem}", remedy, explained_by=causes)
+
+
+def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
+    """Judge an interface if the running VM has no NIC with the interface's MAC address."""
+    if expected.has_joined:  # The host is about to delete the interface from the topology.
+        return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
+    macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
+    return Verdict(
+        Health.DOWN,
+        f"the VM has no NIC with the MAC address {expected.mac} (its NICs: {macs})",
+        "Correct the MAC address in the topology file, or attach the NIC: "
+        f"vswitchctl vm attach {domain.name} {expected.mac}",
+    )
+
+
+def judge_nic(
+    expected: ExpectedInterface, vm: str, nic: DomainInterface, own_networks: Collection[str]
+) -> Verdict:
+    """Judge what libvirt reports. `own_networks` has the names of vswitchctl's networks in libvirt."""
+    if not nic.link_up:
+        return Verdict(
+            Health.DOWN,
+            f"the VM has a NIC ({nic.mac}) whose link is set to down",
+            f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
+        )
+    # A declared NIC may name any other source, because the topology overrides the VM's XML.
+    names_our_network = nic.type == "network" and nic.source in own_networks
+    is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
+    if is_moved and not expected.tag:
+        return Verdict(
+            Health.DEGRADED,
+            (
+                f"the VM's NIC {nic.mac} should be in network {expected.interface.network}, but libvirt "
+                "has moved the NIC to another network"
+            ),
+            "Detach the NIC and attach it again."
+            if expected.has_joined
+            else "Name the same network in the topology file and in the VM's XML.",
+        )
+    return WORKING
+
+
+def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) -> Verdict:
+    """Judge the MTU of the TAP device. The daemon does not correct an MTU that the VM's XML sets."""
+    if device_mtu is None or device_mtu >= expected.mtu:
+        return WORKING
+    return Verdict(
+        Health.DEGRADED,
+        (
+            f"the VM loses packets that are larger than {device_mtu} bytes, which is the MTU of its TAP "
+            f"device {device}. Network {expected.interface.network} has a larger MTU of {expected.mtu} "
+            "bytes"
+        ),
+        f"Add <mtu size='{expected.mtu}'/> to the <interface> in the VM's XML. Then shut the VM down and "
+        "start it again.",
+        max_packet=device_mtu,
+    )
+
+
+def judge_addresses(
+    expected: ExpectedInterface, senders: Mapping[str, str], former_addresses: Collection[str] = ()
+) -> Verdict:
+    """Judge the replies to the probes. `senders` maps the IP addresses that the VM used to its MAC address.
+
+    One working address in each IP version is enough, because DHCP gives a client only one IPv4 address.
+    """
+    interface = expected.interface
+    addresses = [address.partition("/")[0] for address in interface.ip]
+    confirmed = [address for address in addresses if address in senders]
+    allowed_macs = {expected.mac, *(pair.mac for pair in interface.allowed)}
+    if confirmed and interface.port_security and allowed_macs.isdisjoint(map(senders.get, confirmed)):
+        return Verdict(
+            Health.DOWN,
+            (
+                f"the VM uses the MAC address {senders[confirmed[0]]} instead of {expected.mac}, so port "
+                "security drops its frames"
+            ),
+            (
+                f"Set the MAC address in the VM to {expected.mac}, or add the MAC address "
+                f"{senders[confirmed[0]]} to 'allowed'."
+            ),
+        )
+    working_versions = set(map(_version, confirmed))
+    missing = [address for address in addresses if _version(address) not in working_versions]
+    if not missing:
+        return WORKING
+    missing.sort(key=_version)
+    # Many VMs have no DHCPv6 client. Such a VM is still reachable by IPv4, so it is only degraded.
+    health = Health.DEGRADED if confirmed and _version(missing[0]) == 6 else Health.DOWN
+    lost_version = _version(missing[0]) if confirmed else 0
+    for address in missing:
+        wrong = _wrong_address(expected, senders, _version(address))
+        if wrong:
+            if wrong in former_addresses:
+                problem = f"the VM still uses its former address {wrong} instead of {address}"
+            else:
+                problem = f"the VM uses the wrong address {wrong} instead of {address}"
+            return Verdict(health, problem, _address_remedy(expected, address), ip_version=lost_version)
+    if expected.has_dhcp:
+        problem = (
+            f"the VM does not reply at its address {missing[0]}: the VM is still booting, has not obtained "
+            "its DHCP lease, or uses another address"
+        )
+    else:
+        problem = (
+            f"the VM does not reply at its address {missing[0]}: the VM is still booting, has not "
+            "configured that address, or uses another address"
+        )
+    return Verdict(
+        health,
+        problem,
+        (
+            "Wait until the VM has finished booting. Then open its console to check the network "
+            f"configuration. {_address_remedy(expected, missing[0])}"
+        ),
+        lacks_lease=expected.has_dhcp,
+        ip_version=lost_version,
+    )
+
+
+def _address_remedy(expected: ExpectedInterface, address: str) -> str:
+    if expected.has_dhcp:
+        return f"Restart the DHCP client in the VM, or configure the address {address} in the VM."
+    return f"Configure the address {address} in the VM."
+
+
+def _version(address: str) -> int:
+    return 6 if ":" in address else 4
+
+
+def _wrong_address(expected: ExpectedInterface, senders: Collection[str], version: int) -> str:
+    """Return an address that the VM uses although the topology does not allow it, or '' if there is none."""
+    allowed = [ip_network(prefix, strict=False) for prefix in expected.nic_addresses]
+    for address in map(ip_address, sorted(senders)):
+        is_automatic = address.is_unspecified or address.is_link_local
+        if address.version == version and not is_automatic and not any(address in net for net in allowed):
+            return str(address)
+    return ""

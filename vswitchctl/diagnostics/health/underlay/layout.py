@@ -1,0 +1,101 @@
+"""The uplinks and tunnels that a topology declares. They are derived once for each topology."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.features.bonds.compile import bond_ports
+from vswitchctl.memo import Latest
+from vswitchctl.model.health import uplink_cause
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.placement import is_switch, placement, remote_switches, tunnel_addresses
+from vswitchctl.model.state import PortKey
+from vswitchctl.model.topology import Topology, Uplink
+
+
+class UplinkPlace(NamedTuple):
+    """An uplink that is linked to a bridge.
+
+    `place` is the host or the remote switch that has the bridge, and `host` is the host that manages it.
+    `port` is the port of the bridge that leads to the uplink. For a bond, that is a patch port.
+    """
+
+    topology: str
+    name: str
+    node: Uplink
+    place: str
+    host: str
+    port: PortKey
+
+    @property
+    def entity(self) -> str:
+        return f"nodes/{self.name}"
+
+    @property
+    def cause(self) -> str:
+        return uplink_cause(self.host, self.topology, self.entity)
+
+    @property
+    def device_port(self) -> PortKey:
+        """Return the port that has the uplink's devices."""
+        return bond_ports(self.topology, self.name, self.port.bridge).port if self.node.bonded else self.port
+
+    def source(self, stored: Stored) -> str | None:
+        """Return the line that declares the uplink, or else the line of the LAN that implies it."""
+        return stored.source(self.entity) or stored.source(f"nodes/{self.node.lan}")
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The uplinks and tunnel addresses of a topology. A place is a host or a remote switch.
+
+    `uplinks` has the uplinks of all hosts by name. `places` maps each node to its place, and `addresses` maps
+    each place to its tunnel address.
+    """
+
+    uplinks: Mapping[str, UplinkPlace]
+    places: Mapping[str, str]
+    addresses: Mapping[str, str]
+
+
+def describe_place(place: str) -> str:
+    """Return 'host hv1' or 'switch ssl:198.51.100.7:6640'."""
+    return f"{'switch' if is_switch(place) else 'host'} {place}"
+
+
+def layout_of(topology: Topology, home: str) -> Layout:
+    """Return the layout. `home` is the host of a topology that names no hosts."""
+    nodes = {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
+    if not nodes and not topology.hosts:
+        return Layout({}, {}, {})
+    places, switches = placement(topology), remote_switches(topology)
+    uplinks = {}
+    for name, bridge in (way for link in topology.links for way in link.ways if way[0] in nodes):
+        node, place = nodes[name], places.get(bridge) or home
+        patch = bond_ports(topology.name, name, bridge).patch
+        port = patch if node.bonded else PortKey(bridge, node.interfaces[0])
+        host = switches[place].manager if place in switches else place
+        uplinks[name] = UplinkPlace(topology.name, name, node, place, host, port)
+    return Layout(uplinks, places, tunnel_addresses(topology))
+
+
+class Layouts:
+    """Caches the layout of each topology. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._cache: dict[str, Latest[Layout]] = {}
+
+    def of(self, snapshot: HostSnapshot) -> Iterator[tuple[Stored, Layout]]:
+        """Return each topology of the host with its layout."""
+        with self._lock:
+            self._cache = {name: self._cache.get(name) or Latest(layout_of) for name in snapshot.intent}
+            layouts = [
+                (stored, self._cache[name](stored.topology, stored.home or snapshot.host))
+                for name, stored in sorted(snapshot.intent.items())
+            ]
+        return iter(layouts)

@@ -1,0 +1,157 @@
+"""List the IP addresses of each network with their holders, and count them. The module is pure.
+
+The counts are computed from ranges, so the size of a subnet does not affect the time that they take.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.inventory.endpoints import node_hosts
+from vswitchctl.features.routing.views import nat_views, route_views
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.object_views import AddressView, HolderKind, SubnetView
+from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end
+from vswitchctl.topology.address_pools import NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.address_spans import Span, SpanSet, without
+from vswitchctl.topology.dhcp import service_addresses
+from vswitchctl.topology.members import effective
+from vswitchctl.topology.routing import router_of
+from vswitchctl.topology.subnet_index import index_subnets
+
+
+class _Holding(NamedTuple):
+    """An address or a range in a network. The fields have the same meaning as in an AddressView."""
+
+    network: str
+    address: str
+    kind: HolderKind
+    entity: str
+    holder: str = ""
+    mac: str = ""
+    host: str = ""
+    dhcp: bool = False
+    source: str | None = None
+
+
+def address_views(stored: Stored) -> Iterator[AddressView]:
+    """Yield the addresses that have a holder or are reserved, sorted by network and address."""
+    topology = stored.topology
+    holdings = sorted(_holdings(stored), key=lambda holding: (holding.network, Span.of(holding.address)))
+    for number, holding in enumerate(holdings, 1):
+        index = index_subnets(topology.networks[holding.network].subnets)
+        position = next(iter(index.positions(*Span.of(holding.address))), None)
+        yield AddressView(
+            topology=topology.name,
+            number=number,
+            subnet="" if position is None else str(index.subnets[position]),
+            **holding._replace(source=holding.source or stored.source(holding.entity))._asdict(),
+        )
+
+
+def subnet_views(stored: Stored) -> Iterator[SubnetView]:
+    """Yield the counts of every subnet. The free addresses are those that the allocator can choose."""
+    topology = stored.topology
+    used_spans = defaultdict[str, list[Span]](list)
+    for holding in _holdings(stored):
+        if holding.kind != "reserved":
+            used_spans[holding.network].append(Span.of(holding.address))
+    named_addresses = NamedAddresses(topology)
+    for name, network in topology.networks.items():
+        used = SpanSet(used_spans[name])
+        for pool in NetworkPools(topology, name, named_addresses).pools:
+            usable = pool.usable_addresses()
+            used_here = used.overlapping(Span.of(str(pool.subnet)))
+            size, unused = _count(usable), _count(without(usable, used_here))
+            free = pool.count_free(used_here)
+            yield SubnetView(
+                topology=topology.name,
+                network=name,
+                entity=f"networks/{name}",
+                tenant=network.tenant,
+                subnet=str(pool.subnet),
+                ranges=tuple(
+                    text for text in network.range if Span.of(str(pool.subnet)).covers(Span.of(text))
+                ),
+                dhcp=network.dhcp is not None,
+                size=size,
+                used=size - unused,
+                reserved=unused - free,
+                free=free,
+                source=stored.source(f"networks/{name}"),
+            )
+
+
+def _count(spans: Iterable[Span]) -> int:
+    return sum(span.last - span.first + 1 for span in spans)
+
+
+def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
+    """Yield the entries of `allowed` that name one address, such as a virtual IP."""
+    for pair in allowed:
+        if pair.ip and (span := Span.of(pair.ip)).first == span.last:
+            yield bare(pair.ip)
+
+
+def _holdings(stored: Stored) -> Iterable[_Holding]:
+    topology = stored.topology
+    return dict.fromkeys(chain(_of_networks(topology), _of_routers(stored), _of_interfaces(stored)))
+
+
+def _of_networks(topology: Topology) -> Iterator[_Holding]:
+    for name, network in topology.networks.items():
+        entity, router = f"networks/{name}", router_of(topology).get(name, "")
+        yield from (_Holding(name, address, "gateway", entity, router) for address in network.gateway)
+        if network.dhcp is not None and network.dhcp.gateway not in (None, *network.gateway):
+            yield _Holding(name, network.dhcp.gateway or "", "gateway", entity)
+        for service in service_addresses(topology, name):
+            yield _Holding(name, str(service.address), "dhcp", entity)
+        for group_name, group in network.portgroups.items():
+            for address in _single_addresses(group.allowed):
+                yield _Holding(name, address, "allowed", entity, f"{name}/{group_name}")
+        yield from (_Holding(name, addresses, "reserved", entity) for addresses in network.reserved)
+
+
+def _of_routers(stored: Stored) -> Iterable[_Holding]:
+    """Return the next hops and the NAT addresses. An address that a router uses twice is listed once."""
+    next_hops = (
+        _Holding(route.network, route.via, "next-hop", route.entity, route.router, source=route.source)
+        for route in route_views(stored)
+        if route.via and route.network
+    )
+    translated = (
+        _Holding(entry.outside, entry.address, "nat", entry.entity, entry.router, source=entry.source)
+        for entry in nat_views(stored)
+        if entry.outside and entry.address
+    )
+    holdings: dict[_Holding, _Holding] = {}
+    for holding in chain(next_hops, translated):
+        holdings.setdefault(holding._replace(source=None), holding)
+    return holdings.values()
+
+
+def _of_interfaces(stored: Stored) -> Iterator[_Holding]:
+    topology, hosts = stored.topology, node_hosts(stored)
+    assigned = set[tuple[str, str]]()
+    for end, interface in topology.endpoints().items():
+        node, network, entity = split_end(end)[0], interface.network, f"interfaces/{end}"
+        kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"
+        mac, host = topology.endpoint_mac(end), hosts.get(node, "")
+        addresses = [bare(text) for text in interface.ip]
+        # DHCP gives a client only one IPv4 address.
+        further_ipv4 = [address for address in addresses if ":" not in address][1:]
+        for address in addresses:
+            is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
+            assigned.add((network, address))
+            yield _Holding(network, address, kind, entity, end, mac, host, is_offered)
+        for address in _single_addresses(interface.allowed):
+            yield _Holding(network, address, "allowed", entity, end, host=host)
+    # A NIC that was refused after it got its addresses has no interface, but the addresses stay allocated.
+    for member in effective(stored.members):
+        for address in map(bare, member.ip.split()):
+            if member.network in topology.networks and (member.network, address) not in assigned:
+                entity, holder = f"networks/{member.network}", f"{member.name}:{member.mac}"
+                yield _Holding(member.network, address, "vm", entity, holder, member.mac, member.host)

@@ -1,0 +1,160 @@
+"""Build the API views of nodes, interfaces, port groups and ACLs. The module is pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from vswitchctl.diagnostics.inventory.nouns import StatusOf, declared_fields
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.members import DEFAULT_GROUP, Member
+from vswitchctl.model.object_views import AclView, InterfaceView, NodeView, PortGroupView
+from vswitchctl.model.placement import placement
+from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import (
+    EndpointNode,
+    Lan,
+    LinuxBridge,
+    Node,
+    PortGroup,
+    Uplink,
+    Vm,
+    link_name,
+    split_end,
+)
+from vswitchctl.topology.members import effective
+
+
+def node_hosts(stored: Stored) -> dict[str, str]:
+    """Return the host of each node that is on one host."""
+    return {name: host or stored.home for name, host in placement(stored.topology).items()}
+
+
+def node_views(stored: Stored, worst: StatusOf) -> Iterator[NodeView]:
+    """Yield every node. The status of a namespace or VM includes its interfaces and their links."""
+    topology, hosts, domains = stored.topology, node_hosts(stored), _domain_names(stored)
+    links = _links_by_end(stored)
+    for name, node in topology.nodes.items():
+        interfaces = node.interfaces if isinstance(node, EndpointNode) else {}
+        entities = [f"nodes/{name}"]
+        for interface_name in interfaces:
+            entities += _interface_entities(f"{name}:{interface_name}", links)
+        status, reason = worst(Owner(topology.name, entity) for entity in entities)
+        yield NodeView(
+            **declared_fields(stored, "nodes", name, node),
+            kind=node.kind,
+            tenant=node.tenant if isinstance(node, EndpointNode) else "",
+            host=hosts.get(name, ""),
+            domain=domains.get(name, ""),
+            joined=name not in stored.declared.nodes,
+            devices=_devices(node),
+            networks=tuple(dict.fromkeys(_networks(node))),
+            addresses=tuple(address for interface in interfaces.values() for address in interface.ip),
+            status=status,
+            reason=reason,
+        )
+
+
+def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
+    """Yield every interface. The status of an interface includes its link."""
+    topology, hosts, domains = stored.topology, node_hosts(stored), _domain_names(stored)
+    links, members = _links_by_end(stored), _members_by_end(stored)
+    for end, interface in topology.endpoints().items():
+        node = split_end(end)[0]
+        status, reason = worst(Owner(topology.name, entity) for entity in _interface_entities(end, links))
+        yield InterfaceView(
+            **declared_fields(stored, "interfaces", end, interface),
+            node=node,
+            kind=topology.nodes[node].kind,
+            domain=domains.get(node, ""),
+            tenant=topology.networks[interface.network].tenant,
+            network=interface.network,
+            host=hosts.get(node, ""),
+            linked_to=links[end][1] if end in links else "",
+            mac=topology.endpoint_mac(end),
+            addresses=interface.ip,
+            portgroup=(members[end].portgroup or DEFAULT_GROUP) if end in members else "",
+            port_security=interface.port_security,
+            acls=interface.acls,
+            qos=interface.qos or "",
+            status=status,
+            reason=reason,
+        )
+
+
+def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:
+    """Yield every port group. A network in libvirt has a default group even if the file declares none."""
+    interfaces = defaultdict[tuple[str, str], list[str]](list)
+    for end, member in _members_by_end(stored).items():
+        interfaces[member.network, member.portgroup or DEFAULT_GROUP].append(end)
+    for name, network in stored.topology.networks.items():
+        implied = {DEFAULT_GROUP: PortGroup()} if network.libvirt else {}
+        for group, policy in {**implied, **network.portgroups}.items():
+            fields = declared_fields(stored, "networks", f"{name}/{group}", policy)
+            fields["source"] = fields["source"] or stored.source(f"networks/{name}")
+            yield PortGroupView(
+                **fields,
+                tenant=network.tenant,
+                network=name,
+                policy=policy,
+                interfaces=tuple(interfaces[name, group]),
+            )
+
+
+def acl_summaries(stored: Stored) -> Iterator[AclView]:
+    """Yield every ACL, without its rules."""
+    for name, rules in stored.topology.acls.items():
+        entity = f"acls/{name}"
+        yield AclView(
+            topology=stored.topology.name,
+            name=name,
+            entity=entity,
+            source=stored.source(entity),
+            rules=len(rules),
+        )
+
+
+def _links_by_end(stored: Stored) -> dict[str, tuple[str, str]]:
+    """Return the name of each end's link, and the other end of that link."""
+    return {end: (link_name(link), other) for link in stored.topology.links for end, other in link.ways}
+
+
+def _interface_entities(end: str, links: Mapping[str, tuple[str, str]]) -> list[str]:
+    entities = [f"interfaces/{end}"]
+    if end in links:
+        entities.append(f"links/{links[end][0]}")
+    return entities
+
+
+def _domain_names(stored: Stored) -> dict[str, str]:
+    """Return the domain of each VM. The node of a joined VM has only the UUID, so the name is looked up."""
+    names = {member.domain: member.domain_name for member in effective(stored.members)}
+    nodes = stored.topology.nodes.items()
+    return {name: names.get(node.domain, node.domain) for name, node in nodes if isinstance(node, Vm)}
+
+
+def _members_by_end(stored: Stored) -> dict[str, Member]:
+    """Return the member behind each interface that joined its network by name."""
+    members = {(member.domain, member.mac): member for member in effective(stored.members)}
+    return {
+        f"{name}:{interface}": members[node.domain, interface]
+        for name, node in stored.topology.nodes.items()
+        if isinstance(node, Vm) and name not in stored.declared.nodes
+        for interface in node.interfaces
+        if (node.domain, interface) in members
+    }
+
+
+def _networks(node: Node) -> Iterator[str]:
+    if isinstance(node, EndpointNode):
+        yield from (interface.network for interface in node.interfaces.values())
+    if isinstance(node, LinuxBridge | Uplink | Lan) and node.network:
+        yield node.network
+    if isinstance(node, Uplink | Lan):
+        yield from node.trunk
+
+
+def _devices(node: Node) -> tuple[str, ...]:
+    if not isinstance(node, Uplink | Lan) or node.interface is None:
+        return ()
+    return (node.interface,) if isinstance(node.interface, str) else node.interface

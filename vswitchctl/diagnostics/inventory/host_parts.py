@@ -1,0 +1,140 @@
+"""State of topologies on all their hosts: each host's daemon gives the state of its part, merged here."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+
+from pydantic import ValidationError
+
+from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.inventory.views import WHOLE, State, Statuses, topology_view, worst_state
+from vswitchctl.diagnostics.tracing.hosts import API
+from vswitchctl.errors import Unreachable, VswitchctlError
+from vswitchctl.model.hosts import Question, StoredHost
+from vswitchctl.model.intent import Stored, entities_at
+from vswitchctl.model.state import Owner
+from vswitchctl.model.views import EntityStatus, PartView, Status
+from vswitchctl.plurals import counted
+from vswitchctl.reconcile.passes import Pass
+from vswitchctl.time_scale import scaled
+
+ANSWER_TIMEOUT = scaled(5.0)
+"""Seconds for a reply that costs the other daemon no read of its switch."""
+
+MAX_REASONS = 5
+"""Maximum number of hosts with reasons in the state of a topology."""
+
+
+def own_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartView]:
+    """The part that this host has of each topology, after the last pass."""
+    states = Statuses(last)
+    for stored in intent:
+        if not stored.concerns(host):
+            continue
+        name, view = stored.topology.name, topology_view(stored, last)
+        outcome = last.outcomes.get(name)
+        owners: set[Owner] = set()
+        if outcome is not None and view.status not in WHOLE:
+            owners = {*outcome.failures, *outcome.pending, *outcome.remarks}
+        entities = []
+        for owner in sorted(owners):
+            status, reason = states.of(owner)
+            entities.append(EntityStatus(entity=owner.entity, status=status, reason=reason))
+        yield PartView(
+            host=host, topology=name, generation=view.applied, status=view.status, reason=view.reason,
+            entities=tuple(entities),
+        )  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteStates:
+    """The state of topologies on other hosts.
+
+    topologies: name -> host -> state of its part there. entities: those that are not in sync, or not known.
+    """
+
+    topologies: Mapping[str, Mapping[str, State]] = field(default_factory=dict)
+    entities: Mapping[Owner, State] = field(default_factory=dict)
+
+
+def ask_parts(
+    intent: Collection[Stored], host: str, known: Callable[[], Mapping[str, StoredHost]], peers: Peers
+) -> RemoteStates:
+    """Ask the daemons of all other hosts that have a part of these topologies; none where there are none."""
+    others = {other for stored in intent for other in stored.hosts} - {host}
+    if not others:
+        return RemoteStates()
+    connected = others & known().keys()
+    names = {stored.topology.name for stored in intent}
+    query = (("topology", names.pop()),) if len(names) == 1 else ()
+    replies = peers.ask_all(Question(f"{API}/topologies:parts", query, seconds=ANSWER_TIMEOUT), connected)
+    parts = {other: _parts(other, replies[other]) for other in sorted(connected)}
+    topologies: dict[str, dict[str, State]] = {}
+    entities: dict[Owner, State] = {}
+    for stored in intent:
+        name = stored.topology.name
+        for other in sorted(stored.hosts - {host}):
+            state, entity_states = _state(stored, other, parts.get(other))
+            topologies.setdefault(name, {})[other] = state
+            for entity, its in entity_states:
+                owner = Owner(name, entity)
+                entities[owner] = worst_state([entities[owner], its]) if owner in entities else its
+    return RemoteStates(topologies, entities)
+
+
+def _parts(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | str:
+    """By topology, or why they are not known. The reason has no address: tenants read it."""
+    try:
+        views = [PartView.model_validate_json(line) for line in reply.result().lines()]
+    except Unreachable:
+        return f"host {host} does not reply; to find the cause, run: vswitchctl show hosts"
+    except (VswitchctlError, ValidationError):
+        return (
+            f"host {host} does not report its state; to check whether the host has a compatible vswitchctl "
+            "version, run: vswitchctl show hosts"
+        )
+    return {view.topology: view for view in views}
+
+
+def _state(
+    stored: Stored, host: str, parts: Mapping[str, PartView] | str | None
+) -> tuple[State, Iterable[tuple[str, State]]]:
+    """Of a part as a whole, and of its entities that are not in sync. parts: None of a host never seen."""
+    if parts is None:
+        state_of_part = (
+            Status.PENDING,
+            f"the daemon of host {host} has never been seen; for details, run: vswitchctl show hosts",
+        )
+    elif isinstance(parts, str):
+        state_of_part = Status.STALE, parts
+    else:
+        part = parts.get(stored.topology.name)
+        if part is not None and part.status not in WHOLE:
+            if part.status is not Status.IN_SYNC or part.generation >= stored.generation:
+                state = part.status, f"{host}: {part.reason}" if part.reason else ""
+                return state, (
+                    (entity_state.entity, (entity_state.status, f"{host}: {entity_state.reason}"))
+                    for entity_state in part.entities
+                )
+        elif part is not None and part.reason:
+            state_of_part = part.status, f"{host}: {part.reason}"
+            return state_of_part, ((entity, state_of_part) for entity in entities_at(stored, host))
+        state_of_part = Status.APPLYING, f"host {host} has not applied generation {stored.generation} yet"
+    return state_of_part, ((entity, state_of_part) for entity in entities_at(stored, host))
+
+
+def merged_state(states: Iterable[State]) -> State:
+    """The worst of a topology's parts, with the reasons of all that are not in sync, the worst first."""
+    troubles = [state for state in states if state[0] is not Status.IN_SYNC]
+    ordered = list[State]()
+    while troubles:
+        ordered.append(worst_state(troubles))
+        troubles.remove(ordered[-1])
+    if not ordered:
+        return Status.IN_SYNC, ""
+    reasons = [reason for _, reason in ordered if reason]
+    omitted = [f"{counted(len(reasons) - MAX_REASONS, 'more host')}"] if len(reasons) > MAX_REASONS else []
+    return ordered[0][0], "; ".join([*reasons[:MAX_REASONS], *omitted])

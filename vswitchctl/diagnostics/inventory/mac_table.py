@@ -1,0 +1,206 @@
+"""MAC table (FDB) of the switches: declared and learned MACs, and those that port security refused. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cached_property
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.errors import UserError
+from vswitchctl.model.connection_views import MacQuery, MacView
+from vswitchctl.model.domains import Addresses, VifKey
+from vswitchctl.model.flow import CountedFlow, Flow, table_id
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.state import PortKey
+from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
+from vswitchctl.pipeline.decode import describe
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
+from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
+from vswitchctl.topology.graph import Wires, wires
+
+TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
+"""Those that switches fill with what `macs`, `doctor` and events report: read in one."""
+
+_MAC = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}")
+_PORT = re.compile(rf"load:(0x[0-9a-f]+)->{OUT_PORT.field.name}\[")
+
+
+Leases = Mapping[VifKey, Addresses]
+"""IP addresses of NICs that libvirt knows, by their domains' UUIDs or names."""
+
+
+class Macs:
+    """MACs of one moment. Raises NotFound and UserError where the query names what is not there."""
+
+    def __init__(self, names: HostNames, query: MacQuery) -> None:
+        self._names = names
+        self._query = query
+        if query.mac is not None and not _MAC.fullmatch(query.mac.lower()):
+            raise UserError(
+                f"'{query.mac}' is not a MAC address", "write a MAC address such as 02:00:00:00:00:01"
+            )
+        for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
+            if text is not None:
+                find(text)
+        stored = names.intent.values() if query.topology is None else (names.topology(query.topology),)
+        self._stored = tuple(stored)
+        self._linux = {
+            name: one
+            for one in self._stored
+            for name, node in one.topology.nodes.items()
+            if isinstance(node, LinuxBridge)
+        }
+        if query.bridge is not None and query.bridge not in self._linux:
+            names.bridge(query.bridge)
+
+    @cached_property
+    def _at(self) -> Mapping[tuple[str, str], int]:
+        return {(bridge, end): number for (bridge, number), end in self._names.behind.items()}
+
+    @cached_property
+    def _devices(self) -> Mapping[tuple[str, int], str]:
+        ports = self._names.ofports.items()
+        return {(key.bridge, number): key.name for key, number in ports if isinstance(key, PortKey)}
+
+    @property
+    def bridges(self) -> tuple[str, ...]:
+        """Bridges to read learned MACs from."""
+        if self._query.kind == "declared":
+            return ()
+        topologies = {one.topology.name for one in self._stored}
+        return tuple(
+            name
+            for name, spec in sorted(self._names.bridges.items())
+            if spec.owner.topology in topologies and self._query.bridge in (None, name)
+        )
+
+    def declared(self, leases: Leases) -> Iterator[MacView]:
+        """Of interfaces, where they are attached, and of gateways, which are on every bridge."""
+        if self._query.kind not in (None, "declared"):
+            return
+        for one in self._stored:
+            links, here = wires(one.topology), self._names.here[one.topology.name]
+            for end, interface in one.topology.endpoints().items():
+                if split_end(end)[0] not in here:
+                    continue
+                view = self._endpoint(one, links, end, interface, leases)
+                if self._wanted(view):
+                    yield view
+            if here:
+                yield from filter(self._wanted, _gateways(one))
+
+    def _endpoint(
+        self, stored: Stored, links: Wires, end: str, interface: Interface, leases: Leases
+    ) -> MacView:
+        topology = stored.topology
+        bridge = links.attached.get(interface.network, {}).get(end, "")
+        number = self._at.get((bridge, end))
+        return MacView(
+            topology=topology.name, tenant=topology.networks[interface.network].tenant,
+            network=interface.network, mac=topology.endpoint_mac(end), kind="declared", bridge=bridge,
+            port=end, device=self._devices.get((bridge, number or 0), ""), ofport=number,
+            entity=f"interfaces/{end}", ip=_addresses(stored, end, interface, leases),
+            source=stored.sources.get(f"interfaces/{end}"),
+        )  # fmt: skip
+
+    def learned(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[MacView]:
+        """From a bridge's flows in TABLES."""
+        stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
+        if stored is None:
+            return
+        tags = {tag: network for network, tag in stored.tags.items()}
+        for flow in flows:
+            view = self._learned(stored, tags, bridge, flow)
+            if view is not None and self._wanted(view) and self._query.kind in (None, view.kind):
+                yield view
+
+    def _learned(
+        self, stored: Stored, tags: Mapping[int, str], bridge: str, flow: CountedFlow
+    ) -> MacView | None:
+        """None where the flow is not a MAC that ours have learned."""
+        if table_id(flow.key) not in TABLES:
+            return None
+        decoded = describe(Flow(flow.key, flow.value))
+        match = dict(part.partition("=")[::2] for part in decoded.match_text.split(","))
+        port = _PORT.search(decoded.actions_text)
+        refused = table_id(flow.key) == REFUSED_MACS.id
+        mac = match.get("dl_src" if refused else "dl_dst", "")
+        network = tags.get(_number(match.get(NETWORK.field.name, "")))
+        if port is None or network is None or not _MAC.fullmatch(mac):
+            return None
+        number = int(port[1], 16)
+        behind = self._names.behind.get((bridge, number), "")
+        if stored.topology.interface(behind) and stored.topology.endpoint_mac(behind) == mac:
+            return None  # its own port: announced after a migration, or refused for what else a frame had
+        owner = self._names.port_owners.get((bridge, number))
+        entity = "" if owner is None else owner.entity
+        return MacView(
+            topology=stored.topology.name, tenant=stored.topology.networks[network].tenant, network=network,
+            mac=mac, kind="refused" if refused else "learned", bridge=bridge,
+            port=behind, device=self._devices.get((bridge, number), ""),
+            ofport=number, entity=entity, age=round(flow.seconds, 3), ageing=decoded.hard_timeout or None,
+            source=stored.sources.get(entity),
+        )  # fmt: skip
+
+    def _wanted(self, view: MacView) -> bool:
+        query = self._query
+        return (
+            _named(query.tenant, view.topology, view.tenant)
+            and _named(query.network, view.topology, view.network)
+            and query.bridge in (None, view.bridge)
+            and (query.mac is None or query.mac.lower() == view.mac)
+        )
+
+
+def _named(text: str | None, topology: str, name: str) -> bool:
+    """By NAME, or by TOPOLOGY/NAME."""
+    return text is None or text in (name, f"{topology}/{name}")
+
+
+def _number(text: str) -> int:
+    """Of '0x2/0xffff', or '2'; -1 where it is none."""
+    value = text.partition("/")[0]
+    try:
+        return int(value, 0)
+    except ValueError:
+        return -1
+
+
+def _addresses(stored: Stored, end: str, interface: Interface, leases: Leases) -> tuple[str, ...]:
+    declared = tuple(text.partition("/")[0] for text in interface.ip)
+    node_name, mac = split_end(end)
+    node = stored.topology.nodes[node_name]
+    if declared or not isinstance(node, Vm):
+        return declared
+    lease = leases.get(VifKey(node.domain, mac))
+    return () if lease is None else tuple(text.partition("/")[0] for text in lease.texts)
+
+
+def _gateways(stored: Stored) -> Iterator[MacView]:
+    topology = stored.topology
+    routed = {network for router in topology.routers.values() for network in router.networks}
+    for name, network in topology.networks.items():
+        if name in routed and network.gateway:
+            yield MacView(
+                topology=topology.name, tenant=network.tenant, network=name,
+                mac=topology.gateway_mac(name), kind="declared", bridge="", port="gateway",
+                entity=f"networks/{name}", ip=network.gateway, source=stored.sources.get(f"networks/{name}"),
+            )  # fmt: skip
+
+
+def mac_views(
+    names: HostNames,
+    query: MacQuery,
+    read: Callable[[str], Iterable[CountedFlow]],
+    leases: Callable[[], Leases],
+) -> tuple[MacView, ...]:
+    """By topology, network, MAC, kind and bridge. Raises as Macs, and as `read`.
+
+    read: a bridge's flows of TABLES. leases: asked only where declared MACs are wanted.
+    """
+    macs = Macs(names, query)
+    views = list(macs.declared(leases() if query.kind in (None, "declared") else {}))
+    for bridge in macs.bridges:
+        views += macs.learned(bridge, read(bridge))
+    return tuple(sorted(views, key=lambda v: (v.topology, v.network, v.mac, v.kind, v.bridge, v.ofport or 0)))

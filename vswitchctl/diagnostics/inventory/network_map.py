@@ -1,0 +1,131 @@
+"""The network map: nodes on their current hosts, and links, each with its worst status. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+
+from vswitchctl.diagnostics.inventory.views import worst_state
+from vswitchctl.model.map_views import MapInterface, MapLink, MapNode, NetworkMap
+from vswitchctl.model.placement import placement
+from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name, split_end
+from vswitchctl.model.topology_views import TopologyDetail
+from vswitchctl.model.views import EntityStatus, Status
+from vswitchctl.topology.physical_lans import lans_of, networks_of
+from vswitchctl.topology.routing import router_of
+
+MAX_NAMED_VLANS = 3
+"""The name of an undeclared LAN lists at most this many VLAN tags."""
+
+
+def network_map(details: Iterable[TopologyDetail], host: str) -> NetworkMap:
+    """host: the one that answers, where topologies are that name no hosts."""
+    nodes: list[MapNode] = []
+    links: list[MapLink] = []
+    for detail in details:
+        states = {one.entity: one for one in detail.entities}
+        nodes += _nodes(detail, states, host)
+        links += _links(detail, states)
+        topology = detail.document
+        undeclared_lans = _undeclared_lans(topology)
+        nodes += (
+            MapNode(topology=topology.name, name=name, kind="lan", status=Status.IN_SYNC)
+            for name in undeclared_lans
+        )
+        links += _lan_links(topology, _declared_lans(topology) | undeclared_lans, states)
+    return NetworkMap(host=host, nodes=tuple(nodes), links=tuple(links))
+
+
+def _nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str) -> Iterator[MapNode]:
+    topology = detail.document
+    places, routers = placement(topology), router_of(topology)
+    for name, node in topology.nodes.items():
+        interfaces = node.interfaces if isinstance(node, EndpointNode) else {}
+        networks = {one.network: None for one in interfaces.values()}
+        if isinstance(node, LinuxBridge | Uplink) and node.network:
+            networks = {node.network: None}
+        ends = tuple(f"{name}:{interface}" for interface in interfaces)
+        status, reason = _worst(states, (f"nodes/{name}", *(f"interfaces/{end}" for end in ends)))
+        entity = states.get(f"nodes/{name}")
+        yield MapNode(
+            topology=topology.name,
+            name=name,
+            kind=node.kind,
+            host=places[name] or host if name in places else "",
+            tenant=getattr(node, "tenant", ""),
+            networks=tuple(networks),
+            addresses=tuple(ip.partition("/")[0] for one in interfaces.values() for ip in one.ip),
+            macs=tuple(map(topology.endpoint_mac, ends)),
+            acls=tuple(dict.fromkeys(acl for one in interfaces.values() for acl in one.acls)),
+            interfaces=ends,
+            attachments=tuple(
+                MapInterface(end=end, network=interface.network, router=routers.get(interface.network, ""))
+                for end, interface in zip(ends, interfaces.values(), strict=True)
+            ),
+            status=status,
+            reason=reason,
+            source=entity.source if entity is not None else None,
+        )
+
+
+def _links(detail: TopologyDetail, states: Mapping[str, EntityStatus]) -> Iterator[MapLink]:
+    for link in detail.document.links:
+        name = link_name(link)
+        status, reason = _worst(states, (f"links/{name}",))
+        a, b = (split_end(end)[0] for end in link.ends)
+        yield MapLink(topology=detail.document.name, name=name, a=a, b=b, status=status, reason=reason)
+
+
+def _uplinks(topology: Topology) -> dict[str, Uplink]:
+    return {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
+
+
+def _declared_lans(topology: Topology) -> dict[str, list[str]]:
+    """Return the uplinks of each LAN that the topology declares as a node."""
+    uplinks_by_lan: dict[str, list[str]] = defaultdict(list)
+    for name, uplink in _uplinks(topology).items():
+        if uplink.lan and isinstance(topology.nodes.get(uplink.lan), Lan):
+            uplinks_by_lan[uplink.lan].append(name)
+    return uplinks_by_lan
+
+
+def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
+    """Return the uplinks of each LAN that exists only because several hosts use the same VLAN tag.
+
+    The name of such a LAN contains a space, so no node can have the same name.
+    """
+    uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
+    switches: dict[str, dict[str, str]] = defaultdict(dict)
+    for link in topology.links if uplinks else ():
+        for end, switch in link.ways:
+            for network in networks_of(uplinks[end]) if end in uplinks else ():
+                switches[network][end] = switch
+    uplinks_by_tag: dict[int, set[str]] = defaultdict(set)
+    for network, members in lans_of(topology, switches).items():
+        for name in members:
+            uplinks_by_tag[uplinks[name].trunk[network]].add(name)
+    tags_by_uplinks: dict[frozenset[str], list[int]] = defaultdict(list)
+    for tag, names in sorted(uplinks_by_tag.items()):
+        tags_by_uplinks[frozenset(names)].append(tag)
+    return {_lan_name(tags): sorted(names) for names, tags in tags_by_uplinks.items()}
+
+
+def _lan_name(tags: list[int]) -> str:
+    more = f" and {len(tags) - MAX_NAMED_VLANS} more" if len(tags) > MAX_NAMED_VLANS else ""
+    return f"VLAN {', '.join(map(str, tags[:MAX_NAMED_VLANS]))}{more}"
+
+
+def _lan_links(
+    topology: Topology, uplinks_by_lan: Mapping[str, list[str]], states: Mapping[str, EntityStatus]
+) -> Iterator[MapLink]:
+    """Return a link from each uplink to its LAN. The link has the sync status of the uplink."""
+    for lan, uplinks in uplinks_by_lan.items():
+        for uplink in uplinks:
+            status, reason = _worst(states, (f"nodes/{uplink}",))
+            name = "--".join(sorted((uplink, lan)))
+            yield MapLink(topology=topology.name, name=name, a=uplink, b=lan, status=status, reason=reason)
+
+
+def _worst(states: Mapping[str, EntityStatus], entities: Iterable[str]) -> tuple[Status, str]:
+    """Of those that have a status: what is on no host that answers has none."""
+    return worst_state((states[one].status, states[one].reason) for one in entities if one in states)

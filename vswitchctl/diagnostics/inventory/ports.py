@@ -1,0 +1,225 @@
+"""API queries of this host's state: its bridges, its ports, and hit counts of ACL rules."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
+
+import vswitchctl
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
+from vswitchctl.diagnostics.inventory.host_parts import ANSWER_TIMEOUT
+from vswitchctl.diagnostics.inventory.views import Statuses
+from vswitchctl.diagnostics.tracing.hosts import API
+from vswitchctl.errors import Conflict, RetryableError, Unreachable
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.model.hosts import Question
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.policy import Rule
+from vswitchctl.model.state import ObservedOvs
+from vswitchctl.model.views import AclRuleView, BridgeView, HostView, PortView, Status
+from vswitchctl.pipeline.cookies import rules_of
+from vswitchctl.pipeline.tables import RULE_TABLES
+from vswitchctl.reconcile.loop import Loop
+
+Counts = Mapping[int, tuple[int, int]]
+"""Cookie -> packets and bytes."""
+
+
+def rule_words(rule: Rule) -> str:
+    """What a rule matches: 'tcp 80, 443 from group clients'."""
+    words = [str(rule.protocol)]
+    if rule.ports:
+        words.append(", ".join(map(str, rule.ports)))
+    if rule.icmp_type is not None:
+        words.append(f"type {rule.icmp_type}")
+    for kind, name in rule.peer.named.items():
+        words += ["from" if rule.direction == "in" else "to", *(() if kind == "cidr" else (kind,)), name]
+    if not rule.stateful:
+        words.append("stateless")
+    return " ".join(words)
+
+
+PASS_TIMEOUT = 0.2
+"""The state of a host waits this many seconds for the running pass, which may itself wait for the switch."""
+
+
+def acl_views(stored: Stored, counts: Counts) -> Iterator[AclRuleView]:
+    """Every rule of a topology, in the order of the file."""
+    for acl, number, rule, mark in rules_of(stored.topology, stored.places):
+        packets, octets = counts.get(mark, (0, 0))
+        yield AclRuleView(
+            topology=stored.topology.name, acl=acl, number=number, direction=rule.direction,
+            action=rule.action, words=rule_words(rule), description=rule.description,
+            packets=packets, bytes=octets, source=stored.source(f"acls/{acl}", number),
+        )  # fmt: skip
+
+
+class ObservedService(DeclaredService):
+    """Thread-safe: reads of the switch hold the loop's lock."""
+
+    def __init__(
+        self,
+        host: str,
+        store: Database,
+        loop: Loop,
+        here: Database,
+        peers: Peers | None = None,
+        problems: Callable[[], tuple[str, ...]] = tuple,
+    ) -> None:
+        """here: the topologies that this host has a part in, where others may be missing.
+
+        problems: sentences about servers of this host that keep ending, and its damaged database member.
+        """
+        super().__init__(store, loop, peers)
+        self._host = host
+        self._here = here
+        self._problems = problems
+
+    def hosts(self) -> tuple[HostView, ...]:
+        """The state of this host."""
+        last, _ = self._loop.current()
+        failed = [name for name, outcome in last.outcomes.items() if not outcome.verified]
+        status = Status.STALE if last.stale else Status.FAILED if failed else Status.IN_SYNC
+        reason = last.stale or (f"number of topologies that are not in sync: {len(failed)}" if failed else "")
+        datapath, version = "", ""
+        try:
+            ovs = self._read_switch(last.ovs)
+            datapath = "system" if self._loop.state.system_datapath(ovs) else "netdev"
+            version = self._loop.ovs.version
+        except RetryableError as error:
+            status, reason = Status.STALE, str(error)
+        problems = self._problems()
+        return (
+            HostView(
+                name=self._host,
+                status=status,
+                reason="; ".join([*([reason] if reason else []), *problems]),
+                problems=problems,
+                version=vswitchctl.__version__,
+                applied={
+                    name: outcome.generation for name, outcome in last.outcomes.items() if outcome.verified
+                },
+                datapath=datapath,
+                ovs_version=version,
+                topologies=sum(
+                    stored_host.concerns(self._host) for stored_host in self._here.read().values()
+                ),
+                flows=sum(len(table) for table in last.desired.flows.values()),
+                last_sync_seconds=last.seconds,
+                libvirt="" if self._loop.domains is None else self._loop.domains.transport,
+            ),
+        )
+
+    def _read_switch(self, last_state: ObservedOvs | None) -> ObservedOvs:
+        """Read the switch's database, or return its last state if a pass is waiting for the switch."""
+        lock = self._loop.lock
+        if last_state is None:
+            lock.acquire()
+        elif not lock.acquire(timeout=PASS_TIMEOUT):
+            return last_state
+        try:
+            return self._loop.ovs.read()
+        finally:
+            lock.release()
+
+    def forget_host(self, name: str) -> None:
+        """Forget a host that is gone. Raises NotFound, Conflict where it answers or a topology is there."""
+        if name == self._host or self._answers(name):
+            raise Conflict(
+                f"cannot forget host '{name}', because its daemon still replies",
+                "first stop the daemon on that host with: vswitchctl down",
+            )
+        self._declared.forget_host(name)
+
+    def _answers(self, host: str) -> bool:
+        """Whether a host's daemon answers. Raises NotFound."""
+        if self._part_peers is None:
+            return False
+        try:
+            self._part_peers.ask(host, Question(f"{API}/hosts", seconds=ANSWER_TIMEOUT))
+        except RetryableError as error:
+            return not isinstance(error, Unreachable)
+        return True
+
+    def bridges(self) -> tuple[BridgeView, ...]:
+        """Bridges of topologies on this host."""
+        last, _ = self._loop.current()
+        states = Statuses(last)
+        ports = Counter(key.bridge for key in last.desired.ovs.ports)
+        masters = Counter(
+            end.master
+            for veth in last.desired.netlink.veths.values()
+            for end in (veth.a, veth.b)
+            if end.master
+        )
+        views = []
+        for name, bridge in sorted(last.desired.ovs.bridges.items()):
+            status, reason = states.of(bridge.owner)
+            flows, foreign = self._flow_counts(name)
+            views.append(
+                BridgeView(
+                    name=name, kind="bridge", topology=bridge.owner.topology, datapath=bridge.datapath_type,
+                    ports=ports[name], flows=flows, foreign_flows=foreign, status=status, reason=reason,
+                )
+            )  # fmt: skip
+        for name, linux in sorted(last.desired.netlink.linux_bridges.items()):
+            if linux.owner.entity.startswith("links/"):  # a part of the link
+                continue
+            status, reason = states.of(linux.owner)
+            views.append(
+                BridgeView(
+                    name=name, kind="linux-bridge", topology=linux.owner.topology,
+                    ports=masters[name], status=status, reason=reason,
+                )
+            )  # fmt: skip
+        return tuple(views)
+
+    def _flow_counts(self, bridge: str) -> tuple[int, int]:
+        try:
+            read = self._loop.at(bridge).flows(bridge)
+        except RetryableError:
+            return 0, 0
+        return len(read.owned), len(read.foreign)
+
+    def ports(self) -> tuple[PortView, ...]:
+        """Ports of these bridges."""
+        last, _ = self._loop.current()
+        states = Statuses(last)
+        bonds = {} if last.ovs is None else last.ovs.bonds
+        with self._loop.lock:
+            ofports = self._loop.ofports()
+        views = []
+        for key, port in sorted(last.desired.ovs.ports.items()):
+            status, reason = states.of(port.owner)
+            views.append(
+                PortView(
+                    bridge=key.bridge, name=key.name, ofport=ofports.get(key),
+                    type="bond" if port.bond is not None else port.type or "system",
+                    members=bonds[key].text if key in bonds else "",
+                    towards=last.desired.towards.get(key, ""), topology=port.owner.topology,
+                    entity=port.owner.entity, status=status, reason=reason,
+                )
+            )  # fmt: skip
+        return tuple(views)
+
+    def acls(self, topology: str | None = None) -> tuple[AclRuleView, ...]:
+        """Every rule of every topology, or of one, with its counters. Raises NotFound, Unreachable."""
+        intent = self._declared.read()
+        names = sorted(intent) if topology is None else [find(intent, topology).topology.name]
+        selected = [intent[name] for name in names]
+        counts = self._counts({stored.topology.name for stored in selected if stored.topology.acls})
+        return tuple(view for stored in selected for view in acl_views(stored, counts))
+
+    def _counts(self, topologies: Collection[str]) -> dict[int, tuple[int, int]]:
+        """(packets, bytes) by cookie in the tables of rules, on the bridges of these topologies."""
+        packets, octets = Counter[int](), Counter[int]()
+        last, _ = self._loop.current()
+        for bridge, spec in sorted(last.desired.ovs.bridges.items()):
+            if spec.owner.topology in topologies:
+                for cookie, (rule_counts, size) in (
+                    self._loop.at(bridge).openflow.counts(bridge, RULE_TABLES).items()
+                ):
+                    packets[cookie] += rule_counts
+                    octets[cookie] += size
+        return {cookie: (packets[cookie], octets[cookie]) for cookie in packets}

@@ -1,0 +1,175 @@
+"""Prometheus collector: reads counters of the switches and the daemon's state at each scrape."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from prometheus_client import Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
+from vswitchctl import __version__
+from vswitchctl.diagnostics.telemetry import metric_families
+from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.telemetry.metric_families import Family
+from vswitchctl.diagnostics.telemetry.rates import CounterService
+from vswitchctl.diagnostics.telemetry.sums import Sums
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.model.events import EventKind
+from vswitchctl.model.health import Health, HealthView, ReadHealth, is_switch_stopped
+from vswitchctl.pipeline.tables import BY_ID
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.passes import Pass
+
+_Row = tuple[Sequence[str], float]
+
+_HEALTH_VALUES = {Health.OK: 1.0, Health.DEGRADED: 0.5, Health.UNKNOWN: 0.5, Health.DOWN: 0.0}
+
+
+class Collector:
+    """Reads each bridge once at most, and not at all if it was read within a second."""
+
+    def __init__(
+        self,
+        counters: CounterService,
+        loop: Loop,
+        store: Database,
+        operations: Callable[[], int],
+        journal: Journal,
+        instruments: Instruments,
+        health: ReadHealth = lambda _: (),
+    ) -> None:
+        """operations: the number of those under way."""
+        self._counters = counters
+        self._loop = loop
+        self._store = store
+        self._operations = operations
+        self._journal = journal
+        self._instruments = instruments
+        self._health = health
+        self._sums = Sums()
+
+    def collect(self) -> Iterator[Metric]:
+        """Raises nothing if a switch or database fails: its metrics are missing, and the gauges say so."""
+        last, _ = self._loop.current()
+        health = self._health(())
+        counts = {} if is_switch_stopped(health) else self._counters.counts()
+        yield _family(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
+        yield from self._topologies(last)
+        yield _family(metric_families.HEALTH, _health_rows(health))
+        yield from self._bridges(last, counts)
+        yield _family(metric_families.DHCP_UP, _service_rows(health))
+        yield from self._counted(counts)
+        yield from self._daemon()
+        yield from self._events()
+        yield from self._instruments.collect()
+
+    def _topologies(self, last: Pass) -> Iterator[Metric]:
+        rows = [
+            ((name,), float(outcome.verified and not last.stale))
+            for name, outcome in sorted(last.outcomes.items())
+            if not outcome.gone
+        ]
+        yield _family(metric_families.TOPOLOGY_IN_SYNC, rows)
+
+    def _bridges(self, last: Pass, counts: Counts) -> Iterator[Metric]:
+        owners = {name: spec.owner.topology for name, spec in sorted(last.desired.ovs.bridges.items())}
+        flows = [
+            ((owners[name], name, BY_ID[table].name if table in BY_ID else str(table)), float(count))
+            for name, bridge_counts in sorted(counts.items())
+            if name in owners
+            for table, count in sorted(bridge_counts.flows.items())
+        ]
+        yield _family(metric_families.BRIDGE_FLOWS, flows)
+        up = [((topology, name), float(name in counts)) for name, topology in owners.items()]
+        yield _family(metric_families.BRIDGE_UP, up)
+        sessions = [
+            ((topology, name), float(self._loop.at(name).openflow.connected(name)))
+            for name, topology in owners.items()
+        ]
+        yield _family(metric_families.SESSION_UP, sessions)
+        yield _family(metric_families.BOND_MEMBER_UP, _members(last))
+
+    def _counted(self, counts: Counts) -> Iterator[Metric]:
+        names = self._counters.names() if counts else None
+        tenants = Tenants({} if names is None else names.intent)
+        ports = () if names is None else tuple(by_port(names, tenants, counts))
+        for index, family in enumerate(metric_families.PORTS):
+            rows = [
+                (
+                    (*port.owner[:1], port.tenant, port.owner.entity, port.bridge, port.port),
+                    port.counts[index],
+                )
+                for port in ports
+            ]
+            yield _family(family, rows)
+        yield from self._sums.collect(names, tenants, counts)
+
+    def _daemon(self) -> Iterator[Metric]:
+        waiting, pushed_out = self._loop.openflow.waiting_packets()
+        yield _single(metric_families.HANGING, float(bool(self._loop.hangs())))
+        yield _single(metric_families.SWITCH_READS, self._counters.reads)
+        yield _single(metric_families.DIRTY_BRIDGES, self._loop.replica.dirty())
+        yield _single(metric_families.OPERATIONS, self._operations())
+        yield _single(metric_families.PACKET_QUEUE, waiting)
+        yield _single(metric_families.PACKETS_PUSHED_OUT, pushed_out)
+        up = [
+            (("intent",), float(self._store.connected)),
+            (("open_vswitch",), float(self._loop.ovs.connected)),
+        ]
+        yield _family(metric_families.DATABASE_UP, up)
+
+    def _events(self) -> Iterator[Metric]:
+        counts = self._journal.counts()
+        yield _single(metric_families.DRIFT_FOUND, counts.get(EventKind.DRIFT_FOUND, 0))
+        yield _single(metric_families.DRIFT_HEALED, counts.get(EventKind.DRIFT_HEALED, 0))
+        kinds = [kind for kind in EventKind if kind is not EventKind.EVENTS_LOST]
+        yield _family(metric_families.EVENTS, [((kind.value,), counts.get(kind, 0)) for kind in kinds])
+        yield _single(metric_families.EVENTS_LOST, self._journal.lost)
+        yield _single(metric_families.FOLLOWERS, self._journal.followers)
+
+
+def _health_rows(views: Iterable[HealthView]) -> list[_Row]:
+    """Return a row for each part that is in use and can be observed."""
+    values = {
+        (view.kind, view.topology, view.entity, view.name): _HEALTH_VALUES[view.health]
+        for view in views
+        if view.health in _HEALTH_VALUES and (view.name or view.kind != "switch")
+    }
+    return sorted(values.items())
+
+
+def _members(last: Pass) -> list[_Row]:
+    """Of each bond, its members and whether they work."""
+    if last.ovs is None:
+        return []
+    ports = last.ovs.owned.ports
+    return [
+        ((*ports[key].owner, member.name), float(member.up and member.partner is not False))
+        for key, bond in sorted(last.ovs.bonds.items())
+        if key in ports
+        for member in bond.members
+    ]
+
+
+def _service_rows(views: Iterable[HealthView]) -> list[_Row]:
+    """Return for each network with a DHCP service on this host whether that service replies."""
+    return [
+        ((view.topology, view.name), float(view.health is Health.OK))
+        for view in views
+        if view.kind == "dhcp" and view.name
+    ]
+
+
+def _single(family: Family, value: float) -> Metric:
+    return _family(family, [((), value)])
+
+
+def _family(family: Family, rows: Iterable[_Row]) -> Metric:
+    kind = CounterMetricFamily if family.kind == "counter" else GaugeMetricFamily
+    metric = kind(family.base, family.help, labels=family.labels)
+    for labels, value in rows:
+        metric.add_metric(labels, value)
+    return metric

@@ -1,0 +1,221 @@
+"""Counters by port, ACL rule, tenant and bridge, from the switches' counters by number. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from operator import add, sub
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.model.counters import BridgeCounts, PortCounts
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.state import Owner
+from vswitchctl.model.top import TopBy, TopView
+from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
+from vswitchctl.model.vlan_interfaces import carrier_of
+from vswitchctl.pipeline.cookies import rules_of
+
+Counts = Mapping[str, BridgeCounts]
+"""Bridge -> its counters."""
+
+
+@dataclass(frozen=True, slots=True)
+class PortCounted:
+    """summed: for its tenant; False for a VLAN, since the port of its NIC counts the same frames."""
+
+    bridge: str
+    port: str
+    owner: Owner
+    tenant: str
+    counts: PortCounts
+    summed: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class RuleCounted:
+    """tenant: the one with interfaces that name its ACL, '' for none or several."""
+
+    topology: str
+    acl: str
+    number: int
+    direction: str
+    action: str
+    tenant: str
+    packets: int
+    octets: int
+
+    @property
+    def denies(self) -> bool:
+        return self.action != "allow"
+
+
+def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
+    """Difference between two readings, of the bridges in both.
+
+    A counter that went backwards was reset in between: then all of it counts. So does a new one.
+    """
+    return {
+        bridge: BridgeCounts(
+            {n: _port(earlier[bridge].ports.get(n), counts) for n, counts in current.ports.items()},
+            current.flows,
+            {c: _rule(earlier[bridge].rules.get(c, (0, 0)), counts) for c, counts in current.rules.items()},
+            current.moment - earlier[bridge].moment,
+        )
+        for bridge, current in after.items()
+        if bridge in earlier
+    }
+
+
+def _port(earlier: PortCounts | None, current: PortCounts) -> PortCounts:
+    if earlier is None or any(new < old for old, new in zip(earlier, current, strict=True)):
+        return current
+    return PortCounts(*map(sub, current, earlier))
+
+
+def _rule(earlier: tuple[int, int], current: tuple[int, int]) -> tuple[int, int]:
+    return (
+        current
+        if current[0] < earlier[0] or current[1] < earlier[1]
+        else (current[0] - earlier[0], current[1] - earlier[1])
+    )
+
+
+@dataclass(frozen=True)
+class Tenants:
+    """Tenants of link ends and of ACLs."""
+
+    intent: Intent
+
+    @cached_property
+    def ends(self) -> Mapping[tuple[str, str], str]:
+        """(topology, end) -> tenant; of a link between bridges no end has one."""
+        return {
+            (name, end): stored.topology.networks[network].tenant
+            for name, stored in self.intent.items()
+            for end, network in _networks(stored.topology)
+            if network in stored.topology.networks
+        }
+
+    @cached_property
+    def acls(self) -> Mapping[tuple[str, str], str]:
+        users: dict[tuple[str, str], set[str]] = defaultdict(set)
+        for name, stored in self.intent.items():
+            for end, interface in stored.topology.endpoints().items():
+                for acl in interface.acls:
+                    users[name, acl].add(self.ends.get((name, end), ""))
+        return {which: next(iter(user)) for which, user in users.items() if len(user) == 1}
+
+
+def _networks(topology: Topology) -> Iterator[tuple[str, str]]:
+    for end, interface in topology.endpoints().items():
+        yield end, interface.network
+    for name, node in topology.nodes.items():
+        if isinstance(node, LinuxBridge | Uplink) and node.network is not None:
+            yield name, node.network
+
+
+def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[PortCounted]:
+    """Every port of ours that a bridge counts, in order."""
+    for key, spec in sorted(names.ports.items()):
+        number = names.ofports.get(key)
+        port_counts = (
+            counts[key.bridge].ports.get(number) if key.bridge in counts and number is not None else None
+        )
+        if port_counts is not None and number is not None:
+            end = names.behind.get((key.bridge, number), "")
+            tenant = tenants.ends.get((spec.owner.topology, end), "")
+            of_nic = spec.type == "patch" and end in names.vlans
+            summed = not of_nic or (spec.owner.topology, carrier_of(end)) not in tenants.ends
+            yield PortCounted(key.bridge, key.name, spec.owner, tenant, port_counts, summed)
+
+
+def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleCounted]:
+    """Every rule of every topology, with what all bridges counted for it."""
+    sums: dict[int, tuple[int, int]] = {}
+    for bridge_counts in counts.values():
+        for number, (packets, octets) in bridge_counts.rules.items():
+            total = sums.get(number, (0, 0))
+            sums[number] = total[0] + packets, total[1] + octets
+    for name, stored in sorted(intent.items()):
+        for acl, number, rule, mark in rules_of(stored.topology, stored.places):
+            tenant = tenants.acls.get((name, acl), "")
+            packets, octets = sums.get(mark, (0, 0))
+            yield RuleCounted(name, acl, number, rule.direction, rule.action, tenant, packets, octets)
+
+
+def added(first: PortCounts, others: PortCounts) -> PortCounts:
+    return PortCounts(*map(add, first, others))
+
+
+# -- top talkers -----------------------------------------------------------------------------------------
+
+
+@dataclass(slots=True)
+class _Sum:
+    topology: str
+    tenant: str = ""
+    entity: str = ""
+    counts: PortCounts = field(default_factory=PortCounts)
+    denied: int = 0
+
+
+def top(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> tuple[TopView, ...]:
+    """Rates, busiest first. counts: between two readings, with the seconds that lie between as `moment`."""
+    seconds = sum(bridge_counts.moment for bridge_counts in counts.values()) / len(counts) if counts else 0.0
+    sums = _by_rule(names, tenants, counts) if by == "rule" else _by_ports(by, names, tenants, counts)
+    views = [
+        TopView(
+            name=name, topology=item.topology, tenant=item.tenant, entity=item.entity,
+            source=names.source(Owner(item.topology, item.entity)), seconds=seconds,
+            rx_packets=item.counts.rx_packets, rx_bytes=item.counts.rx_bytes,
+            tx_packets=item.counts.tx_packets, tx_bytes=item.counts.tx_bytes,
+            dropped=item.denied + item.counts.rx_dropped + item.counts.tx_dropped,
+            rx_packets_per_second=_rate(item.counts.rx_packets, seconds),
+            rx_bytes_per_second=_rate(item.counts.rx_bytes, seconds),
+            tx_packets_per_second=_rate(item.counts.tx_packets, seconds),
+            tx_bytes_per_second=_rate(item.counts.tx_bytes, seconds),
+        )
+        for name, item in sums.items()
+    ]  # fmt: skip
+    return tuple(sorted(views, key=lambda view: (-view.rx_bytes - view.tx_bytes, view.name)))
+
+
+def _rate(count: int, seconds: float) -> float:
+    return count / seconds if seconds > 0 else 0.0
+
+
+def _by_rule(names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
+    return {
+        f"{rule.topology}/{rule.acl} {rule.number}": _Sum(
+            rule.topology, rule.tenant, f"acls/{rule.acl}",
+            PortCounts(rx_packets=rule.packets, rx_bytes=rule.octets), rule.packets if rule.denies else 0,
+        )
+        for rule in by_rule(names.intent, tenants, counts)
+    }  # fmt: skip
+
+
+def _by_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
+    sums: dict[str, _Sum] = {}
+    for counted in by_port(names, tenants, counts):
+        name, blank = _group(by, counted, names)
+        if name:
+            total = sums.setdefault(name, blank)
+            total.counts = added(total.counts, counted.counts)
+    if by == "tenant":
+        for rule in by_rule(names.intent, tenants, counts):
+            tenant_sum = sums.get(f"{rule.topology}/{rule.tenant}")
+            if rule.denies and tenant_sum is not None:
+                tenant_sum.denied += rule.packets
+    return sums
+
+
+def _group(by: TopBy, counted: PortCounted, names: HostNames) -> tuple[str, _Sum]:
+    topology = counted.owner.topology
+    if by == "tenant":
+        name = f"{topology}/{counted.tenant}" if counted.tenant and counted.summed else ""
+        return name, _Sum(topology, counted.tenant, f"tenants/{counted.tenant}")
+    if by == "bridge":
+        return counted.bridge, _Sum(topology, "", names.bridges[counted.bridge].owner.entity)
+    return f"{counted.bridge}:{counted.port}", _Sum(topology, counted.tenant, counted.owner.entity)

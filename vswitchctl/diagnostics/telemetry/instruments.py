@@ -1,0 +1,103 @@
+"""Metrics counted as things happen: passes, transactions, migrations. Cheap, and thread-safe."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric, disable_created_metrics
+
+from vswitchctl.diagnostics.telemetry import metric_families
+from vswitchctl.diagnostics.telemetry.metric_families import Family
+from vswitchctl.model.migrations import MigrationView, Outcome, Phase
+from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+
+PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)
+"""Seconds: a pass in which nothing happened takes about a millisecond, a first one of 100,000 flows ten."""
+
+disable_created_metrics()  # type: ignore[no-untyped-call]  # a second time series for each, of no use here
+
+
+def _counter(family: Family, registry: CollectorRegistry) -> Counter:
+    return Counter(family.base, family.help, family.labels, registry=registry)
+
+
+class Instruments(Watcher):
+    """A `Watcher` of the loop, with callbacks for transactions."""
+
+    def __init__(self) -> None:
+        registry = self._registry = CollectorRegistry()
+        self._seconds = Histogram(
+            metric_families.PASS_SECONDS.name,
+            metric_families.PASS_SECONDS.help,
+            buckets=PASS_BUCKETS,
+            registry=registry,
+        )
+        self._passes = _counter(metric_families.PASSES, registry)
+        self._flow_mods = _counter(metric_families.FLOW_MODS, registry)
+        family = metric_families.UPLINK_LOOPS
+        self._loops = Gauge(family.name, family.help, family.labels, registry=registry)
+        self._transactions = _counter(metric_families.TRANSACTIONS, registry)
+        family = metric_families.TRANSACTION_SECONDS
+        self._transaction_seconds = Histogram(
+            family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=registry
+        )
+        self._migrations = _counter(metric_families.MIGRATIONS, registry)
+        self._migrated = _counter(metric_families.MIGRATED_CONNECTIONS, registry)
+        family = metric_families.MIGRATION_SECONDS
+        self._phases = Histogram(
+            family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=registry
+        )
+        for phase in (Phase.PREPARE, Phase.SWITCH, Phase.ACTIVATE):
+            self._phases.labels(phase)
+        for outcome in Outcome:
+            if outcome is not Outcome.UNDER_WAY:
+                self._migrations.labels(outcome)
+        for result in ("carried", "left"):
+            self._migrated.labels(result)
+        for result in ("unchanged", "changed", "failed", "stale"):
+            self._passes.labels(result)
+        for database in ("intent", "open_vswitch"):
+            self._transaction_seconds.labels(database)
+            for result in ("done", "failed"):
+                self._transactions.labels(database, result)
+
+    def collect(self) -> Iterable[Metric]:
+        return self._registry.collect()
+
+    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+        self._seconds.observe(after.seconds)
+        self._passes.labels(_result(after)).inc()
+        if doings.flow_mods:
+            self._flow_mods.inc(sum(doings.flow_mods.values()))
+
+    def looped(self, topology: str, uplink: str, network: str, there: bool) -> None:
+        """A loop behind an uplink was found, or is gone."""
+        labels = topology, f"nodes/{uplink}", network
+        self._loops.labels(*labels).set(there)
+
+    def intent_transaction(self, seconds: float, done: bool) -> None:
+        self._transaction("intent", seconds, done)
+
+    def switch_transaction(self, seconds: float, done: bool) -> None:
+        self._transaction("open_vswitch", seconds, done)
+
+    def migration(self, ended: MigrationView) -> None:
+        """A migration to this host has ended, well or not."""
+        self._migrations.labels(ended.outcome).inc()
+        if ended.outcome is Outcome.FINISHED:
+            self._migrated.labels("carried").inc(ended.connections)
+            self._migrated.labels("left").inc(sum(ended.left.values()))
+            for phase, ms in ended.phases().items():
+                self._phases.labels(phase).observe(ms / 1000)
+
+    def _transaction(self, database: str, seconds: float, done: bool) -> None:
+        self._transactions.labels(database, "done" if done else "failed").inc()
+        self._transaction_seconds.labels(database).observe(seconds)
+
+
+def _result(finished: Pass) -> str:
+    if finished.stale:
+        return "stale"
+    if any(outcome.failures for outcome in finished.outcomes.values()):
+        return "failed"
+    return "changed" if finished.changes else "unchanged"

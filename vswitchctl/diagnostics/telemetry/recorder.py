@@ -1,0 +1,73 @@
+"""Record events of the reconcile loop, OpenFlow sessions and ports in the journal."""
+
+from __future__ import annotations
+
+import logging
+
+from vswitchctl.diagnostics.telemetry.derive_events import Open, derive_events
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.model.events import EventKind, NewEvent
+from vswitchctl.model.state import ObservedOvs, OvsPortSpec, PortKey
+from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+
+LOG = logging.getLogger(__name__)
+
+
+class Recorder(Watcher):
+    """A `Watcher` of the loop, with callbacks for sessions and ports. Safe to call from any thread."""
+
+    def __init__(self, journal: Journal) -> None:
+        self.journal = journal
+        self._last = Pass()
+        self._drifted: Open = {}
+        self._down: set[PortKey] = set()
+
+    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+        self._last = after
+        if self._down and after.ovs is not None:
+            # A copy, for another thread reports ports.
+            self._down -= {key for key in self._down.copy() if _port_of(after.ovs, key) is None}
+        events, self._drifted = derive_events(before, after, doings, self._drifted)
+        for event in events:
+            if event.kind is EventKind.DRIFT_FOUND:
+                LOG.info("%s", event.message, extra={"topology": event.topology, "entity": event.entity})
+        self.journal.record_all(events)
+
+    def session(self, bridge: str, connected: bool) -> None:
+        """An OpenFlow session came or went."""
+        topology, entity = self._bridge(bridge)
+        kind = EventKind.SESSION_CONNECTED if connected else EventKind.SESSION_LOST
+        if connected:
+            message = f"the OpenFlow session with bridge {bridge} was established"
+        else:
+            message = f"the OpenFlow session with bridge {bridge} was lost"
+        extra = {"topology": topology, "entity": entity, "bridge": bridge}
+        LOG.log(logging.INFO if connected else logging.WARNING, "%s", message, extra=extra)
+        self.journal.record(NewEvent(kind, message, topology, entity, {"with": "switch", "bridge": bridge}))
+
+    def port(self, bridge: str, port: str, up: bool) -> None:
+        """A device of a port got or lost its carrier, or something else of it changed.
+
+        A port counts as up until it is reported down.
+        """
+        ovs, key = self._last.ovs, PortKey(bridge, port)
+        spec = None if ovs is None else _port_of(ovs, key)
+        if spec is None or up == (key not in self._down):
+            return
+        self._down ^= {key}
+        kind = EventKind.PORT_UP if up else EventKind.PORT_DOWN
+        message = f"port {port} of bridge {bridge} is up" if up else f"port {port} of bridge {bridge} is down"
+        self.journal.record(NewEvent(kind, message, *spec.owner, {"bridge": bridge, "port": port}))
+
+    def _bridge(self, name: str) -> tuple[str, str]:
+        ovs = self._last.ovs
+        spec = None if ovs is None else ovs.owned.bridges.get(name)
+        spec = spec or self._last.desired.ovs.bridges.get(name)
+        return ("", "") if spec is None else (spec.owner.topology, spec.owner.entity)
+
+
+def _port_of(ovs: ObservedOvs, device: PortKey) -> OvsPortSpec | None:
+    """The port of ours that a device is, or a member of."""
+    bonds = (key for key in ovs.bonds if key.bridge == device.bridge)
+    found = (ovs.owned.ports.get(key) for key in (device, *bonds))
+    return next((one for one in found if one is not None), None)

@@ -1,0 +1,39 @@
+"""Record restarts of servers in the journal, and report crash loops."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.model.events import EventKind, NewEvent
+from vswitchctl.model.restarts import Restart, restart_problems
+from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+
+
+class RestartEvents(Watcher):
+    """A `Watcher` of the loop, which runs when a server ends or starts. read: the last restarts."""
+
+    def __init__(self, read: Callable[[], tuple[Restart, ...]], journal: Journal) -> None:
+        self._read = read
+        self._journal = journal
+        self._told = max((restart.number for restart in read()), default=0)
+
+    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+        new = [restart for restart in self._read() if restart.number > self._told]
+        if new:
+            self._told = new[-1].number
+            self._journal.record_all([_restart_event(restart) for restart in new])
+
+    def problems(self) -> tuple[str, ...]:
+        """A sentence for each server that keeps ending, or does not start."""
+        return tuple(text for text, _ in restart_problems(self._read(), time.time()).values())
+
+
+def _restart_event(restart: Restart) -> NewEvent:
+    name = restart.process
+    if restart.failure:
+        message = f"cannot restart process {name}: {restart.failure}"
+        return NewEvent(EventKind.PROCESS_FAILED, message, fields={"process": name, "log": restart.log})
+    message = f"process {name} exited and was restarted"
+    return NewEvent(EventKind.PROCESS_RESTARTED, message, fields={"process": name, "log": restart.log})

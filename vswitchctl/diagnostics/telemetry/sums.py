@@ -1,0 +1,99 @@
+"""Monotonic counters of ACL rules, tenants and NAT, summed over ports and flows that come and go.
+
+A plain sum would fall when a port goes, and Prometheus takes a falling counter for a reset. So the
+differences between readings are added up.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Iterator
+
+from prometheus_client import Metric
+from prometheus_client.core import CounterMetricFamily
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.telemetry import metric_families
+from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port, by_rule, since
+from vswitchctl.diagnostics.telemetry.metric_families import Family
+from vswitchctl.features.nat.counters import DROPPED, by_router
+from vswitchctl.model.counters import BridgeCounts
+
+_Labels = tuple[str, ...]
+
+_RULES = metric_families.RULE_PACKETS, metric_families.RULE_BYTES, metric_families.RULE_DROPS
+_TENANTS = (
+    metric_families.TENANT_RX_PACKETS, metric_families.TENANT_TX_PACKETS, metric_families.TENANT_RX_BYTES,
+    metric_families.TENANT_TX_BYTES, metric_families.TENANT_DROPS,
+)  # fmt: skip
+_NAT = metric_families.NAT_PACKETS, metric_families.NAT_BYTES, metric_families.NAT_DROPS
+
+
+class Sums:
+    """Thread-safe. Only what is declared now has a sum: others are forgotten."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._last: Counts = {}
+        self._sums: dict[tuple[str, _Labels], float] = {}
+
+    def collect(self, names: HostNames | None, tenants: Tenants, counts: Counts) -> Iterator[Metric]:
+        """names: None where nothing could be read."""
+        with self._lock:
+            if names is not None:
+                self._add(names, tenants, counts)
+            sums = sorted(self._sums.items())
+        of: dict[str, list[tuple[_Labels, float]]] = defaultdict(list)
+        for (name, labels), value in sums:
+            of[name].append((labels, value))
+        for family in (*_RULES, *_TENANTS, *_NAT):
+            metric = CounterMetricFamily(family.base, family.help, labels=family.labels)
+            for labels, value in of[family.name]:
+                metric.add_metric(labels, value)
+            yield metric
+
+    def _add(self, names: HostNames, tenants: Tenants, counts: Counts) -> None:
+        fresh = {bridge: BridgeCounts() for bridge in counts}
+        current = {bridge: bridge_counts for bridge, bridge_counts in self._last.items() if bridge in counts}
+        new: dict[tuple[str, _Labels], float] = defaultdict(float)
+        for family, labels, value in _counted(names, tenants, since({**fresh, **current}, counts)):
+            new[family.name, labels] += value
+        self._sums = {which: self._sums.get(which, 0.0) + value for which, value in new.items()}
+        all_counts = {**self._last, **counts}
+        self._last = {
+            bridge: bridge_counts for bridge, bridge_counts in all_counts.items() if bridge in names.bridges
+        }
+
+
+def _counted(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[tuple[Family, _Labels, float]]:
+    for topology, stored in names.intent.items():
+        for tenant in stored.topology.tenants:
+            for family in _TENANTS[:-1]:
+                yield family, (topology, tenant), 0.0
+            for reason in ("acl", "port"):
+                yield metric_families.TENANT_DROPS, (topology, tenant, reason), 0.0
+    for port in by_port(names, tenants, counts):
+        if port.tenant and port.summed:
+            tenant_labels, counted = (port.owner.topology, port.tenant), port.counts
+            yield from zip(_TENANTS[:-1], (tenant_labels,) * 4, counted[:4], strict=True)
+            yield (
+                metric_families.TENANT_DROPS,
+                (*tenant_labels, "port"),
+                counted.rx_dropped + counted.tx_dropped,
+            )
+    for rule in by_rule(names.intent, tenants, counts):
+        labels = rule.topology, rule.tenant, rule.acl, str(rule.number), rule.direction, rule.action
+        yield metric_families.RULE_PACKETS, labels, rule.packets
+        yield metric_families.RULE_BYTES, labels, rule.octets
+        if rule.denies:
+            yield metric_families.RULE_DROPS, labels, rule.packets
+            if rule.tenant:
+                yield metric_families.TENANT_DROPS, (rule.topology, rule.tenant, "acl"), rule.packets
+    for router in by_router(names.intent, counts):
+        of_router = router.topology, router.tenant, router.router
+        if router.kind == DROPPED:
+            yield metric_families.NAT_DROPS, of_router, router.packets
+        else:
+            yield metric_families.NAT_PACKETS, (*of_router, router.kind), router.packets
+            yield metric_families.NAT_BYTES, (*of_router, router.kind), router.octets

@@ -1,0 +1,50 @@
+"""Remark on traces over Linux bridges: the host's firewall may drop there what the switch forwards.
+
+While br_netfilter is loaded, iptables and ip6tables see bridged frames ("Netfilter" in Linux'
+Documentation/networking/bridge.rst), unless bridge-nf-call-iptables and bridge-nf-call-ip6tables are 0.
+`vswitchctl doctor` has the remedy.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.model.placement import HOME, placement
+from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.model.trace import TraceView
+
+SYSCTLS = Path("/proc/sys/net/bridge")
+"""Of this host; it exists while br_netfilter is loaded."""
+
+
+def with_remark(view: TraceView, source: Sender, to: Sender | None, host: str) -> TraceView:
+    """Add a remark where the packet arrives by a Linux bridge of this host that the firewall sees."""
+    names = {source.via or source.end}
+    if to is not None:
+        names.add(to.via or to.end)
+    elif len(view.forth.reached) == 1:
+        names.update(view.forth.reached)
+    topology = source.topology
+    hosts = placement(topology)
+    bridges = sorted(
+        name
+        for name in names
+        if isinstance(topology.nodes.get(name), LinuxBridge) and hosts.get(name) in (HOME, host)
+    )
+    if not view.delivered or not bridges or not _seen(view.forth.packet):
+        return view
+    remark = (
+        f"the host's firewall also filters the frames in Linux bridge {', '.join(bridges)} and may drop the "
+        "packet (to check the firewall, run: vswitchctl doctor)"
+    )
+    return view.model_copy(update={"sentence": f"{view.sentence}; {remark}"})
+
+
+def _seen(packet: str) -> bool:
+    """Whether the firewall sees such packets in Linux bridges."""
+    name = "ip6tables" if "ipv6_dst=" in packet else "iptables" if "nw_dst=" in packet else ""
+    try:
+        return (SYSCTLS / f"bridge-nf-call-{name}").read_text().strip() == "1"
+    except OSError:
+        return False

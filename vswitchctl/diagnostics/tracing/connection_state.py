@@ -1,0 +1,95 @@
+"""Determine the state that conntrack would give to a traced packet. Pure.
+
+Open vSwitch's own trace leaves this state to its user. The state comes from the entry of the packet's
+connection if conntrack has one, or from what the user says about the connection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.flows.would_match import CT_FLAGS
+from vswitchctl.diagnostics.tracing.conntrack_entries import (
+    ESTABLISHED,
+    ICMP_PROTOCOLS,
+    NEW,
+    RELATED,
+    RELATED_REPLY,
+    REPLY,
+    UNTRACKED,
+    Connection,
+    of_connection,
+)
+from vswitchctl.diagnostics.tracing.walk import ConntrackLookup
+from vswitchctl.errors import UserError
+from vswitchctl.topology.nearest import one_of
+
+
+class GivenConnection(NamedTuple):
+    """The packet's connection, as the user describes it.
+
+    `state` is empty if conntrack decides the state. `opened` is the packet that opened the connection, or
+    None if that packet is like the traced one. `error` is true for an ICMP error about the connection.
+    """
+
+    state: str = ""
+    opened: Connection | None = None
+    error: bool = False
+
+
+def state_of(text: str) -> str:
+    """Convert a ct_state ('est+trk', '+est-rpl+trk' or 'est|trk') for a trace. Raises UserError."""
+    words = text.replace("|", "+").replace("+", " +").replace("-", " -").split()
+    flags = [word.lstrip("+") for word in words if not word.startswith("-")]
+    for flag in [word.lstrip("+-") for word in words]:
+        if flag not in CT_FLAGS:
+            raise UserError(
+                f"'{flag}' is not a conntrack state", one_of(flag, list(CT_FLAGS), "use one of these states:")
+            )
+    return "|".join(flag for flag in CT_FLAGS if flag in flags or flag == "trk")
+
+
+def look_up(
+    connection: Connection, given: GivenConnection | None, zone: int, entries: Callable[[], Iterable[str]]
+) -> ConntrackLookup:
+    """Return the state and the mark of a packet's connection. `entries` reads the entries of the zone."""
+    if given is None:
+        # Each echo request has its own identifier, so it never belongs to an existing entry.
+        entry = None if connection[0] in ICMP_PROTOCOLS else _find_entry(entries(), connection)
+        return ConntrackLookup(zone, *(entry or (NEW, 0)), known=entry is not None)
+    opener = given.opened or connection
+    entry = _find_entry(entries(), opener)
+    mark = 0 if entry is None else entry[1]
+    if given.state:
+        return ConntrackLookup(zone, given.state, mark, known=False)
+    if entry is None:
+        return ConntrackLookup(zone, UNTRACKED if given.error else NEW, 0, known=False)
+    # An ICMP error is sent to the sender of the packet that caused the error.
+    if given.error:
+        state = RELATED_REPLY if connection[2] == opener[1] else RELATED
+    else:
+        state = REPLY if connection[1] != opener[1] else ESTABLISHED
+    return ConntrackLookup(zone, state, mark, known=True)
+
+
+def _find_entry(lines: Iterable[str], connection: Connection) -> tuple[str, int] | None:
+    return next(filter(None, (of_connection(line, connection) for line in lines)), None)
+
+
+def original_fields(connection: Connection, given: GivenConnection | None, state: str) -> dict[str, str]:
+    """Return the ct_* fields, which describe the packet that opened the connection."""
+    if given is not None and given.opened is not None:
+        connection, state = given.opened, ESTABLISHED
+    protocol, source, destination, first, second = connection
+    if "rpl" in state:
+        source, destination = destination, source
+        if protocol in ICMP_PROTOCOLS:
+            first = "8" if protocol == "1" else "128"
+        else:
+            first, second = second, first
+    kind = "ct_ipv6" if ":" in connection[1] else "ct_nw"
+    return {
+        "ct_nw_proto": protocol, f"{kind}_src": source, f"{kind}_dst": destination,
+        "ct_tp_src": first, "ct_tp_dst": second,
+    }  # fmt: skip

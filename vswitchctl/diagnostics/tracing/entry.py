@@ -1,0 +1,284 @@
+"""Ingress port of a traced packet: of an end, an uplink, a Linux bridge, any port. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from ipaddress import ip_address, ip_interface, ip_network
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
+from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.placement import placement
+from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
+from vswitchctl.topology.floating import floating_last
+from vswitchctl.topology.graph import forwarding, pair
+from vswitchctl.topology.nearest import one_of
+
+
+@dataclass(frozen=True)
+class Sender:
+    """A sender, and the port by which its packets enter a bridge of ours.
+
+    end: its name, 'web1:eth0', 'wan', 'lan0' or a device. via: the Linux bridge before. entity: of what is no
+    end of the topology. inside: its network, where it is no end and in one alone.
+    """
+
+    stored: Stored
+    end: str
+    bridge: str
+    port: int
+    via: str = ""
+    entity: str = ""
+    inside: str = ""
+
+    @property
+    def topology(self) -> Topology:
+        return self.stored.topology
+
+    @property
+    def is_end(self) -> bool:
+        return not self.entity
+
+    @property
+    def owner(self) -> Owner:
+        return Owner(self.topology.name, self.entity or f"interfaces/{self.end}")
+
+    @property
+    def mac(self) -> str:
+        return self.topology.endpoint_mac(self.end)
+
+    def mac_of(self, address: str) -> str:
+        """Its source MAC for an address: a virtual one (VRRP) where that alone is `allowed`."""
+        interface = self.topology.interface(self.end) if self.is_end else None
+        if interface is None or not address or address in self.addresses(ip_address(address).version):
+            return self.mac
+        allowed = [
+            pair for pair in interface.allowed if pair.ip and ip_address(address) in ip_network(pair.ip)
+        ]
+        macs = [pair.mac or self.mac for pair in allowed]
+        return self.mac if not macs or self.mac in macs else macs[0]
+
+    @property
+    def network(self) -> str:
+        interface = self.topology.interface(self.end) if self.is_end else None
+        return self.inside if interface is None else interface.network
+
+    @property
+    def tenant(self) -> str:
+        network = self.topology.networks.get(self.network)
+        return "" if network is None else network.tenant
+
+    @property
+    def own(self) -> tuple[str, ...]:
+        """Its addresses, with their subnets."""
+        interface = self.topology.interface(self.end) if self.is_end else None
+        return () if interface is None else interface.ip
+
+    def addresses(self, version: int) -> list[str]:
+        """Floating ones come last: another interface may have them."""
+        return [text for text in self._ordered if ip_address(text).version == version]
+
+    @cached_property
+    def _ordered(self) -> tuple[str, ...]:
+        return tuple(str(ip_interface(text).ip) for text in floating_last(self.topology, self.end))
+
+
+def find_sender(names: HostNames, text: str) -> Sender:
+    """An end by 'node:interface', or by its node where it has one alone. Raises NotFound, UserError."""
+    stored, name = _stored(names, text)
+    matches = list(_ends(stored, name))
+    if not matches:
+        raise _unknown(names, text, name)
+    return _entered(names, *_only(text, matches))
+
+
+def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
+    """Return the endpoint with this name if it is on another host. The result has no bridge and no port."""
+    stored, name = _stored(names, text)
+    matches = list(_ends(stored, name))
+    if not matches:
+        return None
+    topology, end = _only(text, matches)
+    node = split_end(end)[0]
+    is_elsewhere = node in placement(topology.topology) and node not in names.here[topology.topology.name]
+    return Sender(topology, end, "", 0) if is_elsewhere else None
+
+
+def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
+    """Where a packet enters: an end, an uplink, a Linux bridge, a device that is a port, or a bridge.
+
+    port: of that bridge, by its number or device. Raises NotFound, UserError.
+    """
+    stored, name = _stored(names, text)
+    if port:
+        return _port_of(names, name, port)
+    if ends := list(_ends(stored, name)):
+        return _entered(names, *_only(text, ends))
+    nodes = [
+        (candidate, name)
+        for candidate in stored
+        if isinstance(candidate.topology.nodes.get(name), Uplink | LinuxBridge)
+    ]
+    if nodes:
+        return _of_node(names, *_only(text, nodes))
+    for key in names.ofports:
+        if key.name == name and key.bridge != name and key in names.ports:
+            return _at(names, key.bridge, names.ofports[key])
+    if name in names.bridges:
+        raise UserError(
+            f"the trace needs the port through which the packet enters bridge '{name}'",
+            "add in_port=NUMBER or in_port=DEVICE to --packet",
+        )
+    raise _unknown(names, text, name)
+
+
+def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
+    """What is behind a port of a bridge of ours; None where the port is not ours."""
+    owner = names.port_owners.get((bridge, port))
+    if owner is None or owner.topology not in names.intent:
+        return None
+    stored = names.intent[owner.topology]
+    end = names.behind.get((bridge, port), "")
+    if end in stored.topology.endpoints():
+        return Sender(stored, end, bridge, port)
+    node = stored.topology.nodes.get(end)
+    entity = f"nodes/{end}" if isinstance(node, Uplink | LinuxBridge) else owner.entity
+    inside = node.network or "" if isinstance(node, Uplink | LinuxBridge) else ""
+    return Sender(stored, end or owner.entity.partition("/")[2], bridge, port, entity=entity, inside=inside)
+
+
+def _at(names: HostNames, bridge: str, port: int) -> Sender:
+    sender = sender_at(names, bridge, port)
+    if sender is None:
+        raise NotFound(
+            f"vswitchctl does not manage port {port} of bridge '{bridge}'",
+            "to list the ports, run: vswitchctl show ports",
+        )
+    return sender
+
+
+def _port_of(names: HostNames, bridge: str, port: str) -> Sender:
+    if bridge not in names.bridges:
+        raise UserError(
+            f"in_port requires a bridge as the source, but '{bridge}' is not a bridge",
+            "remove in_port, or specify a bridge as the source",
+        )
+    numbers = {key.name: number for key, number in names.ofports.items() if key.bridge == bridge}
+    if port.isdecimal() and int(port) in numbers.values():
+        return _at(names, bridge, int(port))
+    if port not in numbers:
+        remedy = (
+            one_of(port, sorted(numbers), "use one of these ports:")
+            or "to list the ports, run: vswitchctl show ports"
+        )
+        raise NotFound(f"bridge '{bridge}' has no port '{port}'", remedy)
+    return _at(names, bridge, numbers[port])
+
+
+def _stored(names: HostNames, text: str) -> tuple[list[Stored], str]:
+    """Return the topologies in which to look for a name, and the name without 'TOPOLOGY/'.
+
+    For a VM that is named as NETWORK/DOMAIN, the result is its topology and its endpoint.
+    """
+    if vms := vm_endpoints(names.intent, text):
+        stored, end = _only(text, vms)
+        return [stored], end
+    if (error := unknown_vm(names.intent, text)) is not None:
+        raise error
+    topology, slash, name = text.rpartition("/")
+    return ([names.topology(topology)] if slash else list(names.intent.values())), name
+
+
+def _ends(stored: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
+    return (
+        (candidate, end)
+        for candidate in stored
+        for end in candidate.topology.endpoints()
+        if name in (end, split_end(end)[0])
+    )
+
+
+def _only(text: str, matches: list[tuple[Stored, str]]) -> tuple[Stored, str]:
+    if len(matches) > 1:
+        ends = ", ".join(f"{match.topology.name}/{end}" for match, end in matches)
+        raise UserError(
+            f"the name '{text}' is ambiguous, because it matches all of these: {ends}",
+            "specify the full name of one of the matching endpoints",
+        )
+    return matches[0]
+
+
+def _unknown(names: HostNames, text: str, name: str) -> NotFound:
+    ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
+    return NotFound(
+        f"endpoint '{text}' does not exist",
+        one_of(name, sorted(ends), "use one of these endpoints:")
+        or "to list the endpoints and their links, run: vswitchctl show links",
+    )
+
+
+def _of_node(names: HostNames, stored: Stored, node: str) -> Sender:
+    """The port of ours by which packets of an uplink or a Linux bridge come in."""
+    for (bridge, port), end in sorted(names.behind.items()):
+        if end == node and names.port_owners[bridge, port].topology == stored.topology.name:
+            return _at(names, bridge, port)
+    raise UserError(
+        f"node '{node}' is not currently connected to a bridge",
+        "to check the links, run: vswitchctl show links",
+    )
+
+
+def _entered(names: HostNames, stored: Stored, end: str) -> Sender:
+    via, bridge, owner = _switch(stored, end)
+    key = next(
+        (key for key, spec in names.ports.items() if spec.owner == owner and key.bridge == bridge), None
+    )
+    if key is None or key not in names.ofports:
+        raise UserError(
+            f"endpoint '{end}' is not currently connected to a bridge",
+            f"to find the cause, run: vswitchctl show topology {owner.topology}",
+        )
+    return Sender(stored, end, bridge, names.ofports[key], via)
+
+
+def _switch(stored: Stored, end: str) -> tuple[str, str, Owner]:
+    """(Linux bridge in between or '', Open vSwitch bridge, owner of its port) where an end's frames enter."""
+    topology = stored.topology
+    name = topology.name
+    for link in topology.links:
+        if end in link.ends:
+            switch = next(link_end for link_end in link.ends if link_end != end)
+            if isinstance(topology.nodes.get(switch), Bridge):
+                return "", switch, Owner(name, f"links/{link_name(link)}")
+            return switch, *_behind_linux(topology, end, switch)
+    raise UserError(f"endpoint '{end}' has no link", "add a link for the endpoint to the topology file")
+
+
+def _behind_linux(topology: Topology, end: str, linux: str) -> tuple[str, Owner]:
+    """The bridge that a Linux bridge's frames go to, by links of the network's tree."""
+    interface = topology.interface(end)
+    tree = forwarding(topology, interface.network).tree if interface is not None else frozenset()
+    todo, visited = [linux], {linux}
+    while todo:
+        bridge = todo.pop()
+        for link in topology.links:
+            if bridge not in link.ends or pair(*link.ends) not in tree:
+                continue
+            neighbour = next(link_end for link_end in link.ends if link_end != bridge)
+            node = topology.nodes.get(neighbour)
+            if isinstance(node, Bridge):
+                return neighbour, Owner(topology.name, f"links/{link_name(link)}")
+            if isinstance(node, LinuxBridge) and neighbour not in visited:
+                visited.add(neighbour)
+                todo.append(neighbour)
+    raise UserError(
+        (
+            f"cannot trace the packets of endpoint '{end}': Linux bridge '{linux}' forwards them without "
+            "Open vSwitch"
+        ),
+        "trace from an endpoint whose packets pass through an Open vSwitch bridge",
+    )

@@ -1,0 +1,178 @@
+"""Select the dropped packets that a query of `trace --live` asks for. Pure."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address, IPv6Address
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.packet_fields import Headers, compatible, known_of, port_apart
+from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields
+from vswitchctl.diagnostics.tracing.entry import Sender, endpoint_on_other_host, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.hosts import named_nodes
+from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.topology import Link, Topology
+from vswitchctl.model.trace import LiveQuery
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.datapath_text import (
+    Ports,
+)
+
+_WORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
+_SIDES = ("src", "dst")
+
+
+class LiveFilter:
+    """The conditions that a dropped packet must meet to match a query.
+
+    The constructor raises NotFound or UserError if the query is invalid.
+    """
+
+    def __init__(self, names: HostNames, query: LiveQuery) -> None:
+        fields, port = port_apart(query.packet)
+        if port and not query.source:
+            raise UserError(
+                "in_port requires a bridge as the source", "specify the bridge as the FROM argument"
+            )
+        self._known: KnownFields = known_fields([fields])
+        self._source = _sender_on_any_host(names, query.source, port) if query.source else None
+        self._address = address_of(query.to)
+        self._to = None
+        if query.to and not self._address:
+            self._to = endpoint_on_other_host(names, query.to) or find_sender(names, query.to)
+        self._direct = (
+            self._source is not None
+            and self._source.bridge != ""
+            and (not self._source.is_end or _crosses_once(names, self._source))
+        )
+
+    @property
+    def narrow(self) -> bool:
+        """Check whether Open vSwitch can filter out nearly all datapath flows.
+
+        That is possible if the query selects the packets from one port and between two addresses.
+        """
+        return self._direct and bool(self._peers())
+
+    def text(self, kind: str, ports: Ports, *, large: bool) -> str:
+        """Return the filter for `dpctl/dump-flows filter=`, or '' if no flow can be filtered out.
+
+        Open vSwitch compares the filter with the first packet of each cached flow. The filter therefore
+        contains the port and the Ethernet type, which are the same for all packets of a flow. It contains
+        addresses only if the cache is large.
+        """
+        ethernet = self._exact(f.ETH_TYPE)
+        words = [_WORDS[ethernet]] if ethernet in _WORDS else []
+        if self._source is not None and self._direct:
+            place = (self._source.bridge, self._source.port)
+            words += [
+                f"in_port={port}" for (of, port), (bridge, _, number) in ports.items()
+                if of == kind and (bridge, number) == place
+            ]  # fmt: skip
+        return ",".join([*words, *self._peers()] if large else words)
+
+    def _exact(self, field: f.Field) -> int | None:
+        """Return the exact value that the query requires for a field, or None if there is no such value."""
+        parts = self._known.get(field.header & ~0x1FF, ())
+        return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
+
+    def _peers(self) -> list[str]:
+        """Return the matches for the source and destination addresses, or [] unless both are known."""
+        four = self._exact(f.IPV4_SRC), self._exact(f.IPV4_DST)
+        six = self._exact(f.IPV6_SRC), self._exact(f.IPV6_DST)
+        if None not in four:
+            return [f"nw_{side}={IPv4Address(peer or 0)}" for side, peer in zip(_SIDES, four, strict=True)]
+        if None not in six:
+            return [f"ipv6_{side}={IPv6Address(peer or 0)}" for side, peer in zip(_SIDES, six, strict=True)]
+        return []
+
+    def fits(self, packet: Headers, entered: Sender) -> bool:
+        """Check whether a dropped packet matches the query.
+
+        `packet` contains its headers, and `entered` is the place at which it entered the bridge.
+        """
+        if not compatible(known_of(packet), self._known):
+            return False
+        if self._source is not None and not _is_from(self._source, packet, entered):
+            return False
+        to = next((name for name in ("nw_dst", "ipv6_dst", "arp_tpa") if name in packet), "")
+        if self._address:
+            return not to or _may_be(packet, to, self._address)
+        if self._to is not None:
+            addresses = [*self._to.addresses(4), *self._to.addresses(6)]
+            if to and addresses:
+                return any(_may_be(packet, to, address) for address in addresses)
+            return _may_be(packet, "dl_dst", self._to.mac)
+        return True
+
+
+def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
+    """Return the source of a query. Raise NotFound if it is on another host and is not an endpoint."""
+    endpoint = None if port else endpoint_on_other_host(names, text)
+    if endpoint is not None:
+        return endpoint
+    nodes = named_nodes(names.intent, text)
+    if nodes and not any(node in names.here[stored.topology.name] for stored, node in nodes):
+        raise NotFound(
+            f"source '{text}' is not on host '{names.host}'", "leave out --host to watch all hosts"
+        )
+    return find_entry(names, text, port)
+
+
+def _may_be(packet: Headers, name: str, value: str) -> bool:
+    """Check whether a header of a dropped packet may have this value.
+
+    The header may be missing, or only partly known.
+    """
+    if name not in packet:
+        return True
+    if (":" in value) != (":" in packet[name]):
+        return False
+    return compatible(known_of({name: packet[name]}), known_of({name: value}))
+
+
+def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
+    """Check whether a dropped packet comes from the source.
+
+    The packet must have entered through the source's port. If it arrived over a link instead, it must have
+    one of the source's addresses.
+    """
+    has_its_mac = _may_be(packet, "dl_src", source.mac) if source.is_end else True
+    if (entered.bridge, entered.port) == (source.bridge, source.port):
+        return has_its_mac or not source.via
+    if not source.is_end or entered.is_end or entered.topology.name != source.topology.name:
+        return False
+    addresses = [*source.addresses(4), *source.addresses(6)]
+    names = [name for name in ("nw_src", "ipv6_src") if name in packet]
+    return has_its_mac or any(_may_be(packet, name, address) for name in names for address in addresses)
+
+
+def _crosses_once(names: HostNames, source: Sender) -> bool:
+    """Check whether the source's packets keep their `in_port` on the whole path.
+
+    They keep it if the links between the bridges are patch ports.
+    """
+    topology = source.topology
+    for owner, link in names.links.items():
+        if owner.topology == topology.name and not set(link.ends) - topology.nodes.keys():
+            kinds = {spec.type for spec in names.ports.values() if spec.owner == owner}
+            inner = all(topology.nodes[end].kind in ("bridge", "linux-bridge") for end in link.ends)
+            if inner and kinds != {"patch"} and not _is_leaf(topology, link):
+                return False
+    return True
+
+
+def _is_leaf(topology: Topology, link: Link) -> bool:
+    """Check whether the link leads to a Linux bridge that has no other link to a bridge.
+
+    A packet that is sent to such a Linux bridge does not come back.
+    """
+    linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
+    if len(linux) != 1:
+        return False
+    others = [
+        other_link
+        for other_link in topology.links
+        if linux[0] in other_link.ends and not set(other_link.ends) - topology.nodes.keys()
+    ]
+    return len(others) == 1

@@ -1,0 +1,106 @@
+"""Watch the dropped packets of several hosts, and merge them into one stream."""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing
+from typing import Final
+
+import httpx
+from pydantic import ValidationError
+
+from vswitchctl.cluster.api_errors import error_in, error_of
+from vswitchctl.diagnostics.tracing.hosts import named_nodes
+from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.placement import is_switch, placement
+from vswitchctl.model.trace import DroppedPacket, LiveQuery
+from vswitchctl.model.views import Problem
+
+MAX_HOSTS: Final = 32
+"""One request watches at most this many other hosts. Each of them needs a thread and a connection."""
+
+IDLE_INTERVAL: Final = 1.0
+"""The merged stream yields an empty batch after this many seconds without a dropped packet."""
+
+Batches = Iterator[tuple[DroppedPacket, ...]]
+
+
+def hosts_of_endpoints(intent: Intent, query: LiveQuery) -> list[str]:
+    """Return the hosts of the source and of the destination that a query names."""
+    nodes = [node for text in (query.source, query.to) if text for node in named_nodes(intent, text)]
+    places = [placement(stored.topology).get(node) or stored.home for stored, node in nodes]
+    return [place for place in places if place and not is_switch(place)]
+
+
+def hosts_to_watch(intent: Intent, query: LiveQuery, known: Collection[str]) -> list[str]:
+    """Return the hosts that may drop the packets of a query, beginning with the endpoints' hosts."""
+    named = [stored for text in (query.source, query.to) if text for stored, _ in named_nodes(intent, text)]
+    others = sorted({host for stored in named or intent.values() for host in stored.hosts})
+    return [host for host in dict.fromkeys([*hosts_of_endpoints(intent, query), *others]) if host in known]
+
+
+def remote_batches(host: str, response: httpx.Response) -> Batches:
+    """Return the dropped packets in the response of another host. Raise its error if it refused."""
+    if response.is_error:
+        with closing(response):
+            response.read()
+            raise error_of(response)
+    return _read_lines(host, response)
+
+
+def _read_lines(host: str, response: httpx.Response) -> Batches:
+    with closing(response):
+        try:
+            for line in response.iter_lines():
+                yield (_parse(host, line),) if line else ()
+        except httpx.TransportError as error:
+            raise Unreachable(f"host '{host}' stopped reporting its dropped packets: {error}") from error
+
+
+def _parse(host: str, line: str) -> DroppedPacket:
+    try:
+        return DroppedPacket.model_validate_json(line)
+    except ValidationError:
+        error = error_in(Problem.model_validate_json(line))
+        raise type(error)(f"on host '{host}': {error.message}", error.remedy) from None
+
+
+def merged(streams: Mapping[str, Batches], count: int | None) -> Batches:
+    """Yield the dropped packets of all hosts as they arrive, and stop after `count` of them."""
+    arrivals: queue.Queue[tuple[DroppedPacket, ...] | VswitchctlError | None] = queue.Queue()
+    stop = threading.Event()
+
+    def forward(host: str, batches: Batches) -> None:
+        outcome: VswitchctlError | None = InternalError(f"cannot read the dropped packets of host '{host}'")
+        try:
+            for batch in batches:
+                if stop.is_set():
+                    break
+                arrivals.put(tuple(packet.model_copy(update={"host": host}) for packet in batch))
+            outcome = None
+        except VswitchctlError as error:
+            outcome = error
+        finally:
+            arrivals.put(outcome)
+
+    for stream in streams.items():
+        threading.Thread(target=forward, args=stream, name="live-drops", daemon=True).start()
+    running = len(streams)
+    try:
+        while running and count != 0:
+            try:
+                arrival = arrivals.get(timeout=IDLE_INTERVAL)
+            except queue.Empty:
+                arrival = ()
+            if arrival is None:
+                running -= 1
+            elif isinstance(arrival, VswitchctlError):
+                raise arrival
+            else:
+                yield arrival[:count]
+                count = None if count is None else max(0, count - len(arrival))
+    finally:
+        stop.set()

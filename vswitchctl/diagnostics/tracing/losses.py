@@ -1,0 +1,173 @@
+"""Find the place on a traced path at which a fault loses the packet.
+
+The walker follows the flows and ignores faults, because a fault must never count as proof of isolation. This
+module compares the finished path with the blockages that the hosts report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from ipaddress import ip_address
+from itertools import chain
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.site_faults import Block, HostFaults
+from vswitchctl.diagnostics.tracing.walk import Exit, Walk
+from vswitchctl.model.health import HealthView
+from vswitchctl.model.nat import FLOATING_RULE, SOURCE_RULE
+from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import Uplink
+from vswitchctl.model.trace import FaultView
+from vswitchctl.pipeline import cookies
+from vswitchctl.pipeline.tables import MTU, ROUTE
+
+
+class Loss(NamedTuple):
+    """A fault that loses a packet.
+
+    `step` is the last step that the packet passes, or -1 for none. `far_bridge` is set if the packet is lost
+    on its way to another bridge.
+    """
+
+    fault: HealthView
+    step: int
+    place: str
+    far_bridge: str = ""
+
+    @property
+    def sentence(self) -> str:
+        remedy = f". {self.fault.remedy}" if self.fault.remedy else ""
+        return f"lost {self.place}: {self.fault.reason}{remedy}"
+
+
+def fault_view(fault: HealthView) -> FaultView:
+    """Return a fault as the result of a trace or of a verification shows it."""
+    return FaultView.model_validate(fault, from_attributes=True)
+
+
+class Losses:
+    """Finds the losses of one packet.
+
+    `size` is the length of the IP packet, or 0 for a short packet. `ip_version` is 0 for any other frame.
+    """
+
+    def __init__(self, hosts: Hosts, source: Sender, walk: Walk, size: int, ip_version: int = 0) -> None:
+        self._ip_version = ip_version
+        self._hosts = hosts
+        self._source = source
+        self._walk = walk
+        self._size = size
+
+    def before_end(self, end: str) -> Loss | None:
+        """Return the loss that stops the packet from reaching `end`, or None if any copy of it arrives."""
+        if not self._hosts.faults.blocks_packets:
+            return None
+        losses = [next(self._up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]
+        return losses[0] if losses and all(losses) else None
+
+    def before_step(self, step: int) -> Loss | None:
+        """Return the first loss on the path to a step."""
+        return next(self._up_to_step(step), None) if self._hosts.faults.blocks_packets else None
+
+    def _up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
+        yield from self._up_to_step(exit_.step)
+        yield from self._at_port(exit_.bridge, exit_.port, exit_.step, self._network(exit_))
+        yield from self._at_next_hop(exit_)
+
+    def _up_to_step(self, last: int) -> Iterator[Loss]:
+        source, walk = self._source, self._walk
+        yield from self._at_port(source.bridge, source.port, -1, source.network)
+        opened = {translation.step for translation in walk.translations if translation.is_new}
+        for step in walk.way_to(last):
+            if (crossing := walk.crossings.get(step)) is not None:
+                exit_, bridge, port = crossing
+                network = self._network(exit_)
+                losses = chain(
+                    self._at_port(exit_.bridge, exit_.port, exit_.step, network, self._host(bridge)),
+                    self._at_port(bridge, port, exit_.step, network, self._host(exit_.bridge)),
+                )
+                yield from (loss._replace(far_bridge=bridge) for loss in losses)
+            if step in opened:
+                yield from self._at_nat(step)
+
+    def _at_port(self, bridge: str, port: int, step: int, network: str, peer: str = "") -> Iterator[Loss]:
+        name = self._hosts.names.port_names.get((bridge, port), "")
+        for fault in self._matching(self._faults(bridge).at_port.get((bridge, name), ()), network, peer):
+            yield Loss(fault, step, self._port_words(bridge, port, name))
+
+    def _port_words(self, bridge: str, port: int, device: str) -> str:
+        """Describe a port by what is connected to it, because most device names are generated.
+
+        The device name of an uplink is not generated, so the description of an uplink uses that name.
+        """
+        names = self._hosts.names
+        if (bridge, port) in names.tunnels:
+            return f"in the tunnel between bridges {bridge} and {names.tunnels[bridge, port]}"
+        if (bridge, port) in names.services:
+            return f"at the port of the DHCP and DNS service on bridge {bridge}"
+        end = names.behind.get((bridge, port))
+        node = self._source.topology.nodes.get(end or "")
+        if end is None or (isinstance(node, Uplink) and device in node.interfaces):
+            return f"at port {device} of bridge {bridge}"
+        return f"at the port that connects {end} to bridge {bridge}"
+
+    def _at_next_hop(self, exit_: Exit) -> Iterator[Loss]:
+        blocks = self._faults(exit_.bridge).at_next_hop
+        address = self._next_hop(exit_) if blocks else ""
+        port = exit_.bridge, self._hosts.names.port_names.get((exit_.bridge, exit_.port), "")
+        at_address = (
+            block
+            for block in blocks
+            if address
+            and ip_address(block.blockage.next_hop) == ip_address(address)
+            and (not block.blockage.port or (block.blockage.bridge, block.blockage.port) == port)
+        )
+        for fault in self._matching(at_address, self._network(exit_)):
+            yield Loss(fault, exit_.step, f"while the packet travels to next hop {address}")
+
+    def _next_hop(self, exit_: Exit) -> str:
+        """Return the next hop of the packet's route, or its destination if that is directly connected."""
+        for step in reversed(self._walk.way_to(exit_.step)):
+            cause = self._owner(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
+            if cause is not None:
+                section, _, name = cause[0].entity.partition("/")
+                router = self._source.topology.routers.get(name) if section == "routers" else None
+                if router is not None and 0 < cause[1] <= min(len(router.routes), FLOATING_RULE):
+                    return router.routes[cause[1] - 1].via
+                break
+        return exit_.destination
+
+    def _at_nat(self, step: int) -> Iterator[Loss]:
+        cause = self._owner(step)
+        if cause is None or cause[1] != SOURCE_RULE:
+            return
+        router = cause[0].entity.removeprefix("routers/")
+        blocks = self._faults(self._walk.steps[step].bridge).at_nat
+        of_router = (block for block in blocks if block.blockage.nat_router == router)
+        for fault in self._matching(of_router, self._source.network):
+            yield Loss(fault, step, f"in the source NAT of router {router}")
+
+    def _matching(self, blocks: Iterable[Block], network: str, peer: str = "") -> Iterator[HealthView]:
+        for fault, blockage in blocks:
+            if (
+                (blockage.port or fault.topology in ("", self._source.topology.name))
+                and blockage.network in ("", network)
+                and blockage.peer in ("", peer)
+                and blockage.ip_version in (0, self._ip_version)
+                and (not blockage.larger_than or self._size > blockage.larger_than)
+            ):
+                yield fault
+
+    def _owner(self, step: int) -> tuple[Owner, int] | None:
+        return cookies.resolve(self._walk.steps[step].cookie, self._hosts.owners)
+
+    def _network(self, exit_: Exit) -> str:
+        return next((name for name, tag in self._source.stored.tags.items() if tag == exit_.tag), "")
+
+    def _host(self, bridge: str) -> str:
+        return self._hosts.host_of(bridge) or self._hosts.names.host
+
+    def _faults(self, bridge: str) -> HostFaults:
+        return self._hosts.faults.of(self._host(bridge))

@@ -1,0 +1,374 @@
+"""Build the header fields of a traced packet, as its source sends it. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from ipaddress import ip_address, ip_interface, ip_network
+
+from vswitchctl.diagnostics.flows.packet_fields import Headers, of_version, protocol_word
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.errors import UserError
+from vswitchctl.features.dhcp.trace import addresses_of_service
+from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.trace import TraceRequest
+from vswitchctl.pipeline.fields import FIELDS
+from vswitchctl.topology.floating import possible_holders
+from vswitchctl.topology.nat import outer_owner, sharing_routers
+from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
+
+UNKNOWN_TYPE = "0x88b5"
+"""An Ethernet type for experiments, IEEE 802: no flow matches it."""
+
+OUTSIDE = "00:00:5e:00:53:01"
+"""Default source MAC from outside: one for documentation, RFC 7042 section 2.1.1."""
+
+UNDECLARED = "00:00:5e:00:53:02"
+"""This MAC address stands for a host in the source's subnet that the topology does not declare."""
+
+BROADCAST = "ff:ff:ff:ff:ff:ff"
+
+TTL = "64"
+"""As Linux sends (net.ipv4.ip_default_ttl)."""
+
+
+@dataclass(frozen=True)
+class Packet:
+    """Header fields by their names, protocols' words with ''; and their connection for conntrack.
+
+    size: octets of IP, 0 for a short one.
+    """
+
+    fields: dict[str, str]
+    size: int = field(default=0, kw_only=True)
+
+    @property
+    def ip_version(self) -> int:
+        """Return 4 or 6, or 0 if the frame has no IP addresses."""
+        if "ipv6_dst" in self.fields or "ipv6_src" in self.fields:
+            return 6
+        return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
+
+    def turned(self, source: Sender, to_mac: str) -> Packet:
+        """The reply, as `source` sends it to the next hop with this MAC."""
+        swap = {"src": "dst", "dst": "src"}
+        fields = {
+            f"{name[:-3]}{swap[name[-3:]]}" if name[-4:] in ("_src", "_dst") else name: value
+            for name, value in self.fields.items()
+        }
+        address = fields.get("nw_src") or fields.get("ipv6_src", "")
+        fields |= {"dl_src": source.mac_of(address), "dl_dst": to_mac}
+        # Its network may have another VLAN tag where the reply enters.
+        fields.pop("dl_vlan", None)
+        for name, answer in (("icmp_type", "0"), ("icmpv6_type", "129")):
+            if name in fields:
+                fields[name] = answer
+        return Packet(fields, size=self.size)
+
+    @property
+    def has_answer(self) -> bool:
+        """Whether it is of a kind that is answered."""
+        kind = self.fields.get("icmp_type") or self.fields.get("icmpv6_type")
+        return self.connection is not None and kind in (None, "8", "128")
+
+    @property
+    def is_error(self) -> bool:
+        """Whether it is an ICMP error (RFC 792, RFC 4443 section 2.1): conntrack tracks the packet inside."""
+        fields = self.fields
+        return ("icmp" in fields and fields.get("icmp_type") in ("3", "4", "5", "11", "12")) or (
+            "icmp6" in fields and fields.get("icmpv6_type") in ("1", "2", "3", "4")
+        )
+
+    @property
+    def connection(self) -> tuple[str, str, str, str, str] | None:
+        """The 5-tuple: protocol number, addresses, ports (ICMP: type and code); None where it is not IP."""
+        fields = self.fields
+        protocol = next((number for word, number in _NUMBERS.items() if word in fields), None)
+        if protocol is None:
+            return None
+        word = _PORTS.get(protocol)
+        ports = [fields.get(f"{word}_{side}", "0") for side in ("src", "dst")] if word else ["0", "0"]
+        if word is None:
+            ports = [fields.get(f"{_ICMP[protocol]}_{part}", "0") for part in ("type", "code")]
+        source = fields.get("nw_src") or fields.get("ipv6_src", "")
+        return protocol, source, fields.get("nw_dst") or fields.get("ipv6_dst", ""), ports[0], ports[1]
+
+
+_NUMBERS = {
+    "icmp": "1", "icmp6": "58", "tcp": "6", "tcp6": "6", "udp": "17", "udp6": "17", "sctp": "132",
+    "sctp6": "132",
+}  # fmt: skip
+_PORTS = {"6": "tcp", "17": "udp", "132": "sctp"}
+_ICMP = {"1": "icmp", "58": "icmpv6"}
+
+
+def group_mac(source: Sender, address: str) -> str:
+    """Return the MAC address for a broadcast or multicast address, or '' for any other address."""
+    if not address:
+        return ""
+    group = ip_address(address)
+    if group.is_multicast:  # RFC 1112 section 6.4 and RFC 2464 section 7 define the mapping.
+        mac = (
+            0x01005E << 24 | int(group) & 0x7FFFFF
+            if group.version == 4
+            else 0x3333 << 32 | int(group) & 0xFFFFFFFF
+        )
+        return mac.to_bytes(6).hex(":")
+    subnets = (ip_network("0.0.0.0/0"), *(ip_interface(own).network for own in source.own))
+    with_broadcast = (subnet for subnet in subnets if subnet.version == 4 and subnet.prefixlen < 31)
+    return BROADCAST if any(group == subnet.broadcast_address for subnet in with_broadcast) else ""
+
+
+def exits_to_undeclared(source: Sender) -> frozenset[str]:
+    """Return the uplinks and Linux bridges behind which the source's network can have undeclared hosts."""
+    nodes = source.topology.nodes.items()
+    linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
+    return frozenset({*uplinks_of(source.topology, source.network), *linux})
+
+
+def next_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the destination MAC address that `source` uses for an IP address."""
+    well_known = "" if to is not None else group_mac(source, address) or _service_mac(source, address)
+    return well_known or _neighbour_mac(source, address, to)
+
+
+def _service_mac(source: Sender, address: str) -> str:
+    """Return the MAC address for an address of the network's DHCP and DNS service, or else ''."""
+    topology, network = source.topology, source.network
+    if address not in addresses_of_service(topology, network):
+        return ""
+    is_gateway = network in router_of(topology) and address in topology.networks[network].gateway
+    return topology.gateway_mac(network) if is_gateway else topology.service_mac(network)
+
+
+def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
+    """Return the MAC address of the address's owner, or of the network's gateway."""
+    topology, network = source.topology, source.network
+    translated = address and outer_owner(topology, address) is not None
+    if translated and network in sharing_routers(topology):
+        return topology.gateway_mac(network)
+    local = address and any(
+        ip_address(address) in ip_interface(own_address).network for own_address in source.own
+    )
+    gateway = network in router_of(topology) and address in topology.networks[network].gateway
+    if to is None and local and not gateway:
+        if holders := possible_holders(topology, network, address):
+            raise UserError(
+                f"address {address} is a virtual IP that can move between endpoints ({' or '.join(holders)})",
+                (
+                    f"specify the endpoint as the destination, for example: vswitchctl trace {source.end} "
+                    f"{holders[0]} --packet ip_dst={address}"
+                ),
+            )
+        if exits_to_undeclared(source):
+            return UNDECLARED
+        raise UserError(
+            f"no declared endpoint in network {network} has the address {address}",
+            "specify the destination MAC address with --packet dl_dst=MAC",
+        )
+    if to is not None and to.topology.name == topology.name and to.network == network and not translated:
+        return to.mac
+    if network in router_of(topology) and any(
+        is_routed(topology.networks[network], own_address) for own_address in source.own
+    ):
+        return topology.gateway_mac(network)
+    for end, interface in topology.endpoints().items():
+        gateways = topology.networks[network].gateway
+        if interface.network == network and any(str(ip_interface(ip).ip) in gateways for ip in interface.ip):
+            return topology.endpoint_mac(end)
+    if to is None:
+        raise UserError(
+            (
+                f"endpoint '{source.end}' has no route to address {address}, because network {network} has "
+                "no gateway"
+            ),
+            "specify the destination MAC address with --packet dl_dst=MAC",
+        )
+    return to.mac
+
+
+def answer_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
+    """Destination MAC of the reply of `to` to this address."""
+    if source.is_end:
+        return next_mac(to, address, source)
+    if address and not any(
+        ip_address(address) in ip_interface(own_address).network for own_address in to.own
+    ):
+        return next_mac(to, address, None)
+    return request.fields.get("dl_src", OUTSIDE)  # as ARP has it
+
+
+def first_packet(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Packet:
+    """The packet to trace. headers: headers that the user has set. to: None where no end is known."""
+    fields = _first(request, headers, source, to)
+    return Packet({name: fields[name] for name in sorted(fields, key=_rank)}, size=request.size)
+
+
+def _rank(name: str) -> int:
+    """The order of headers in a packet."""
+    return FIELDS[name].order if name in FIELDS else 0
+
+
+def _first(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
+    if not source.is_end:
+        return _from_outside(request, headers, source, to)
+    if request.protocol == "any" or (protocol_word(headers) in ("", "arp") and "dl_type" in headers):
+        return _frame(request, headers, source, to)
+    if protocol_word(headers) == "arp":
+        sender = {"arp_sha": headers.get("dl_src", source.mac)} if "arp_spa" in headers else {}
+        return {"dl_src": source.mac, "dl_dst": BROADCAST} | sender | headers
+    version, addresses, peer = _addresses(request, headers, source, to)
+    fields = _ip(request, headers, version, {"src": addresses, "dst": peer})
+    fields["dl_src"] = source.mac
+    if "dl_dst" not in headers:
+        fields["dl_dst"] = next_mac(source, peer, to)
+    return fields | _without_ip(headers)
+
+
+def _without_ip(headers: Headers) -> Headers:
+    """Without 'ip' and 'ipv6', which are redundant beside a protocol's word."""
+    return {name: value for name, value in headers.items() if name not in ("ip", "ipv6")}
+
+
+def _frame(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
+    if to is None and "dl_dst" not in headers:
+        headers = headers | {"dl_dst": next_mac(source, request.to or "", None)}
+    mac = to.mac if to is not None and to.is_end else ""
+    return {"dl_type": UNKNOWN_TYPE, "dl_src": source.mac, "dl_dst": mac} | headers
+
+
+def _ip(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
+    """An IP packet of the protocol that is asked about, or that is given. ends: 'src' and 'dst'."""
+    kind = "nw" if version == 4 else "ipv6"
+    word = protocol_word(headers)
+    if word in ("", "ip", "ipv6"):
+        word = of_version("ip" if "nw_proto" in headers else request.protocol, version)
+    fields = {word: "", "nw_ttl": TTL, **{f"{kind}_{end}": text for end, text in ends.items()}}
+    if word in _ECHO:
+        fields |= _ECHO[word]
+    protocol = word.removesuffix("6")
+    if protocol in _PORTS.values():
+        port = None if request.port is None else str(request.port)
+        port = headers.get(f"{protocol}_dst", port)
+        if port is None:
+            raise UserError(
+                f"the {protocol} packet needs a destination port",
+                f"specify the port, for example: --{protocol} 80",
+            )
+        fields |= {f"{protocol}_src": str(request.source_port), f"{protocol}_dst": port}
+    return fields
+
+
+_ECHO = {"icmp": {"icmp_type": "8"}, "icmp6": {"icmpv6_type": "128"}}
+
+
+def _addresses(
+    request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
+) -> tuple[int, str, str]:
+    """IP version, source and destination."""
+    family = request.version or _version(headers)
+    for version, kind in ((4, "nw"), (6, "ipv6")):
+        if family not in (None, version):
+            continue
+        sources = [headers[f"{kind}_src"]] if f"{kind}_src" in headers else source.addresses(version)
+        destination = address_of(request.to)
+        peers = [destination] if destination else to.addresses(version) if to is not None else []
+        peers = [headers[f"{kind}_dst"]] if f"{kind}_dst" in headers else peers
+        peers = [text for text in peers if ip_address(text).version == version]
+        if sources and peers:
+            return version, sources[0], peers[0]
+    if to is None and request.to is None:
+        raise UserError(
+            "the packet needs a destination",
+            "specify an endpoint or an IP address as the destination, or set ip_dst in --packet",
+        )
+    raise UserError(
+        f"source '{source.end}' and destination '{request.to}' do not have addresses of the same IP version",
+        "declare the IP addresses in the topology, or trace a plain Ethernet frame with --any",
+    )
+
+
+def _version(headers: Headers) -> int | None:
+    """Of IP, where the headers say it."""
+    word = protocol_word(headers)
+    if word.endswith("6") or {"ipv6_src", "ipv6_dst"} & headers.keys():
+        return 6
+    return 4 if word or {"nw_src", "nw_dst"} & headers.keys() else None
+
+
+def address_of(text: str | None) -> str:
+    """The text as an IP address; '' where it names an end."""
+    try:
+        return str(ip_address(text or ""))
+    except ValueError:
+        return ""
+
+
+def _from_outside(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
+    """A packet from an uplink or a port without an address of its own."""
+    fields = {"dl_src": OUTSIDE}
+    if "dl_type" not in headers and protocol_word(headers) != "arp":
+        version = request.version or _version(headers) or 4
+        kind = "nw" if version == 4 else "ipv6"
+        addresses = to.addresses(version) if to is not None else []
+        peer = headers.get(f"{kind}_dst") or address_of(request.to) or next(iter(addresses), "")
+        if f"{kind}_src" not in headers:
+            raise UserError(
+                "the packet needs a source IP address",
+                "specify the source address, for example: --packet ip_src=198.51.100.1",
+            )
+        if not peer:
+            raise UserError(
+                "the packet needs a destination IP address",
+                "specify a destination endpoint that has an IP address, or set ip_dst in --packet",
+            )
+        fields |= _ip(request, headers, version, {"src": headers[f"{kind}_src"], "dst": peer})
+        headers = _without_ip(headers)
+    translated = outer_owner(source.topology, fields.get("nw_dst", "::")) is not None
+    tag = {} if "dl_vlan" in headers else _tag(source, to, translated)
+    if "dl_dst" not in headers:
+        fields["dl_dst"] = _entry_mac(in_network(source, tag | headers), to)
+    return fields | tag | headers
+
+
+def in_network(source: Sender, headers: Headers) -> Sender:
+    """An uplink with several networks, in that of the packet's VLAN tag."""
+    node = source.topology.nodes.get(source.end)
+    trunk = node.trunk if isinstance(node, Uplink) else {}
+    networks = [network for network, tag in trunk.items() if str(tag) == headers.get("dl_vlan")]
+    return replace(source, inside=networks[0]) if networks else source
+
+
+def _tag(source: Sender, to: Sender | None, translated: bool) -> Headers:
+    """The VLAN tag that a packet for `to` has where it comes in. translated: to an outer address (NAT)."""
+    node = source.topology.nodes.get(source.end)
+    outer = sharing_routers(source.topology).keys() & node.trunk.keys() if isinstance(node, Uplink) else ()
+    if isinstance(node, Uplink) and translated and outer:
+        return {"dl_vlan": str(node.trunk[min(outer)])}
+    if isinstance(node, Uplink) and to is not None and to.network in node.trunk:
+        return {"dl_vlan": str(node.trunk[to.network])}
+    if isinstance(node, Uplink) and node.network is None:
+        if len(node.trunk) != 1:
+            tags = ", ".join(f"{tag} ({network})" for network, tag in node.trunk.items())
+            raise UserError(
+                f"the packet needs a VLAN tag to enter through uplink {source.end}",
+                f"set dl_vlan in --packet to one of these tags: {tags}",
+            )
+        return {"dl_vlan": str(next(iter(node.trunk.values())))}
+    if to is not None and source.entity.startswith("links/"):
+        return {"dl_vlan": str(to.stored.tags[to.network])}
+    return {}
+
+
+def _entry_mac(source: Sender, to: Sender | None) -> str:
+    """Destination MAC from outside: of the end, or of the gateway where it is behind one."""
+    topology, network = source.topology, source.network
+    if network in sharing_routers(topology) and (to is None or to.network != network):
+        return topology.gateway_mac(network)
+    if to is not None and (to.network == network or network not in router_of(topology)):
+        return to.mac
+    if network in router_of(topology):
+        return topology.gateway_mac(network)
+    raise UserError(
+        "the packet needs a destination MAC address",
+        "specify a destination endpoint, or set dl_dst in --packet",
+    )

@@ -1,0 +1,348 @@
+"""Trace a packet's path by `ofproto/trace` of each switch: over links and tunnels, through conntrack.
+
+A trace ends where the packet leaves to another bridge, and where conntrack takes it. Another one goes on:
+over a veth pair or a tunnel with the packet as it left; after conntrack in the table where it resumes, with
+the state that conntrack would give, as Open vSwitch leaves that to the user. Nothing here models flows.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, look_up, original_fields
+from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
+from vswitchctl.diagnostics.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.features.nat.trace import (
+    ADDRESSED,
+    TRANSLATED_TABLES,
+    Translation,
+    asked_for,
+    of_entry,
+    translated,
+    undone,
+)
+from vswitchctl.model.state import OvsPortSpec, PortKey
+from vswitchctl.pipeline import cookies
+from vswitchctl.pipeline.ip import ETHERNET
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, TOO_LARGE
+from vswitchctl.pipeline.tables import FLOATING_KNOWN, L2_LOOKUP, NAT_FRAGMENTS, NEXT_HOP_KNOWN
+from vswitchctl.pipeline.trace_text import (
+    Fork,
+    Measured,
+    Output,
+    Traced,
+    TraceStep,
+    flow_text,
+    headers,
+    parse_trace,
+)
+
+Appctl = Callable[..., str]
+"""Calls ovs-vswitchd: command and arguments in, text out. Raises UserError, Unreachable."""
+
+AppctlOf = Callable[..., str]
+"""Likewise, on the host of a bridge, which is the first argument."""
+
+Cross = Callable[[str], HostNames]
+"""All names, with those of the host of a bridge that a tunnel leads to. Raises UserError, Unreachable."""
+
+Command = tuple[str, ...]
+"""A command to ovs-vswitchd with its arguments."""
+
+MOST_TRACES = 256
+"""Maximum for one packet. A flood of two hundred ports with conntrack each takes as many."""
+
+VID_PRESENT = 0x1000
+"""OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8."""
+
+
+Remembered = Mapping[int, tuple[str, int]]
+
+
+def of_answer(walk: Walk) -> dict[int, tuple[str, int]]:
+    """Zone -> state and mark in conntrack of the reply to a packet with this path."""
+    return {
+        lookup.zone: (
+            ESTABLISHED if lookup.state == REPLY else REPLY,
+            0 if lookup.zone in walk.commits else lookup.mark,
+        )
+        for lookup in walk.asked
+        if lookup.zone in walk.commits or lookup.state in (ESTABLISHED, REPLY)
+    }
+
+
+class _Todo(NamedTuple):
+    bridge: str
+    flow: str
+    table: int | None
+    after: int
+    crossing: Crossing | None = None
+    only_if_translated: bool = False
+
+
+class Walker:
+    """Traces one packet. remembered: zone -> state and mark of the connection that it is of.
+
+    cross: without it, the path ends at a tunnel. translations: of the packet that this one is the reply to.
+    """
+
+    def __init__(
+        self,
+        appctl: AppctlOf,
+        names: HostNames,
+        packet: Packet,
+        remembered: Remembered,
+        told: GivenConnection | None = None,
+        cross: Cross | None = None,
+        translations: Sequence[Translation] = (),
+    ) -> None:
+        self._appctl = appctl
+        self._names = names
+        self._packet = packet
+        self._remembered = remembered
+        self._told = told
+        self._cross = cross
+        self._translations = translations
+        self._walk = Walk()
+        self._todo: deque[_Todo] = deque()
+        self._untranslated: tuple[str, Exit, dict[str, str]] | None = None
+
+    def from_port(self, bridge: str, port: int) -> Walk:
+        """Its path when it enters there. Raises Unreachable, UserError."""
+        steps = self.asking(bridge, port)
+        try:
+            command = next(steps)
+            while True:
+                command = steps.send(self._appctl(command[1], *command))
+        except StopIteration as end:
+            walk: Walk = end.value
+            return walk
+
+    def asking(self, bridge: str, port: int) -> Generator[Command, str, Walk]:
+        """As `from_port`, for batches: yields each trace's command, and is sent its output."""
+        fields = {**self._packet.fields, "in_port": str(port)}
+        self._todo.append(_Todo(bridge, flow_text(fields), None, -1))
+        for _ in range(MOST_TRACES):
+            if not self._todo:
+                break
+            todo = self._todo.popleft()
+            self._require_near(todo.bridge)
+            self._take(todo, (yield _command(todo)))
+        if self._untranslated is not None:
+            self._walk.arrive(*self._untranslated)
+        return self._walk
+
+    def _require_near(self, bridge: str) -> None:
+        spec = self._names.bridges.get(bridge)
+        if spec is not None and spec.far:
+            raise UserError(
+                (
+                    f"cannot trace the packet through bridge '{bridge}': the bridge is on a remote switch "
+                    "that has no vswitchctl daemon"
+                ),
+                f"on the remote switch, run: ovs-appctl ofproto/trace {bridge} ...",
+            )
+
+    def _take(self, todo: _Todo, text: str) -> None:
+        try:
+            traced = parse_trace(text)
+        except ValueError as error:
+            raise Unreachable(f"cannot parse the trace output of Open vSwitch: {error}") from error
+        if todo.only_if_translated:
+            if not any(fork.table in TRANSLATED_TABLES for fork in traced.forks):
+                return  # The physical switch does not send the frame to a standby host.
+            self._untranslated = None
+        offset = len(self._walk.steps)
+        self._walk.commits |= traced.commits
+        if todo.crossing is not None:
+            self._walk.crossings[offset] = todo.crossing
+        if traced.measured is not None:
+            self._add(traced.steps[: traced.measured.step + 1], todo.after)
+            self._measure(traced, traced.measured, todo.bridge, offset)
+            return
+        self._add(traced.steps, todo.after)
+        for fork in traced.forks:
+            self._resume(fork, offset)
+        if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
+            self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
+        goes_on = [self._leave(output, traced, offset) for output in traced.outputs]
+        if traced.steps and traced.steps[-1].table == NEXT_HOP_KNOWN.id:
+            goes_on.append(self._to_unresolved_next_hop(traced))
+        if traced.steps and (traced.steps[-1].bridge, traced.steps[-1].table) == (
+            todo.bridge,
+            FLOATING_KNOWN.id,
+        ):
+            goes_on.append(self._to_possible_holders(traced))
+        if traced.mirror_port:
+            self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
+        if not traced.forks and not any(goes_on) and traced.steps:
+            self._walk.ends.append(offset + len(traced.steps) - 1)
+
+    def _to_unresolved_next_hop(self, traced: Traced) -> bool:
+        """Send the packet out of the uplink, as the switch does after the next hop has replied."""
+        last = len(self._walk.steps) - 1
+        step, fields = self._walk.steps[last], headers(traced.final)
+        port = self._walk.register(OUT_PORT, last)
+        uplink = self._names.behind.get((step.bridge, port))
+        if uplink is None or not cookies.is_ours(step.cookie):
+            return False
+        self._walk.unresolved.append(f"next hop {unresolved_address(self._walk, last, fields)}")
+        self._walk.arrive(uplink, self._exit(step.bridge, port, last, fields), fields)
+        return True
+
+    def _to_possible_holders(self, traced: Traced) -> bool:
+        """Send the packet to each interface that may reply for a virtual IP that is not resolved yet."""
+        last = len(self._walk.steps) - 1
+        step, fields = self._walk.steps[last], headers(traced.final, registers=True)
+        address = unresolved_address(self._walk, last, fields)
+        macs = holder_macs(self._names, self._walk, last, address) if cookies.is_ours(step.cookie) else []
+        for mac in macs:
+            flow = flow_text({**fields, "in_port": "0", "dl_dst": mac})
+            self._todo.append(_Todo(step.bridge, flow, L2_LOOKUP.id, last))
+        if macs:
+            self._walk.unresolved.append(f"virtual IP {address}")
+        return bool(macs)
+
+    def _exit(self, bridge: str, port: int, step: int, fields: Mapping[str, str]) -> Exit:
+        destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+        return Exit(bridge, port, step, self._walk.register(NETWORK, step), destination)
+
+    def _measure(self, traced: Traced, measured: Measured, bridge: str, offset: int) -> None:
+        """Continue after check_pkt_larger (MTU), with its result for this size."""
+        fields = headers(traced.final, registers=True)
+        port = re.search(r"in_port=(\d+)", traced.final)
+        bits = int(fields.get(TOO_LARGE.field.name, "0"), 0)
+        large = self._packet.size + ETHERNET > measured.longest
+        fields |= {
+            "in_port": port[1] if port else "0",
+            TOO_LARGE.field.name: hex(bits | TOO_LARGE.mask if large else bits & ~TOO_LARGE.mask),
+        }
+        self._todo.append(_Todo(bridge, flow_text(fields), measured.table, offset + measured.step))
+
+    def _add(self, steps: Sequence[TraceStep], after: int) -> None:
+        """Append steps that follow each other, the first one step `after`."""
+        for number, step in enumerate(steps):
+            self._walk.before.append(len(self._walk.steps) - 1 if number else after)
+            self._walk.steps.append(step)
+
+    def _leave(self, output: Output, traced: Traced, offset: int) -> bool:
+        """Follow an output over its link; False where nothing is behind the port."""
+        port = output.bridge, output.port
+        self._walk.outputs[offset + output.step] = output
+        end = self._names.behind.get(port) or self._names.services.get(port)
+        if end is None:
+            return False
+        if output.vid is not None and f"{end}.{output.vid}" in self._names.vlans:
+            end = f"{end}.{output.vid}"
+        far = self._names.tunnels.get((output.bridge, output.port))
+        if far is not None and self._cross is not None:
+            end, self._names = far, self._cross(far)
+        fields = headers(traced.final)
+        exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
+        if self._over_lan(output, end, fields, exit_):
+            return True
+        if end not in self._names.bridges:
+            self._walk.arrive(end, exit_, fields)
+            return True
+        peer = self._across(output, end)
+        if peer is not None:
+            vid = 0 if output.vid is None else VID_PRESENT | output.vid
+            fields = {**fields, "in_port": str(peer), "vlan_tci": hex(vid)}
+            if far is not None:
+                fields["tun_id"] = hex(output.vni)
+            self._todo.append(_Todo(end, flow_text(fields), None, exit_.step, Crossing(exit_, end, peer)))
+        return True
+
+    def _over_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
+        """Continue at other hosts' uplinks to a LAN; False where the frame goes to machines outside, too."""
+        spec = self._names.bridges.get(output.bridge)
+        lans = None if spec is None else self._names.lans.get(spec.owner.topology)
+        if lans is None or self._cross is None:
+            return False
+        mac, found = fields.get("dl_dst", ""), False
+        if translators := lans.translators(uplink, output.vid, fields):
+            self._untranslated = uplink, exit_, fields
+        for bridge, other in translators or (lans.beyond(uplink, output.vid, mac) if mac else ()):
+            self._names, found = self._cross(bridge), True
+            at = (port for port, end in self._names.behind.items() if port[0] == bridge and end == other)
+            for _, port in at:
+                tag = hex(VID_PRESENT | output.vid if output.vid is not None else 0)
+                flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
+                crossing = Crossing(exit_, bridge, port)
+                self._todo.append(_Todo(bridge, flow, None, exit_.step, crossing, bool(translators)))
+        return found and not int(mac[:2], 16) & 1
+
+    def _across(self, output: Output, end: str) -> int | None:
+        """The port at the other bridge; None of a patch port, which the same trace goes through."""
+        ports: Mapping[PortKey, OvsPortSpec] = self._names.ports
+        owner = self._names.port_owners.get((output.bridge, output.port))
+        tunnel = (output.bridge, output.port) in self._names.tunnels
+        for key, spec in ports.items():
+            same = self._names.towards.get(key) == output.bridge if tunnel else spec.owner == owner
+            if key.bridge == end and same and spec.type != "patch":
+                return self._names.ofports.get(key)
+        return None
+
+    def _resume(self, fork: Fork, offset: int) -> None:
+        if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
+            return  # The marked first pass decides nothing, see openflow_apps/nat_fragments.py.
+        zone_field = re.search(r"ct_zone=(0x[0-9a-f]+|\d+)", fork.flow)
+        zone = int(zone_field[1], 0) if zone_field else 0
+        lookup = self._conntrack(fork, zone)
+        self._walk.asked.append(lookup)
+        port = re.search(r"in_port=(\d+)", fork.flow)
+        fields = headers(fork.flow, registers=True) | {"in_port": port[1] if port else "0"}
+        tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
+        if fork.table in TRANSLATED_TABLES:
+            # Open vSwitch simulates NAT by itself, though never of a reply: begin with the packet before it.
+            fields |= {name: text for name, text in self._packet.fields.items() if name in ADDRESSED}
+            translation = self._translation(fork, zone, fields, offset)
+            if translation is not None:
+                self._walk.translations.append(translation._replace(step=offset + fork.step))
+                fields = translated(fields, translation)
+                self._packet = replace(self._packet, fields=translated(self._packet.fields, translation))
+                tracked["ct_state"] += f"|{translation.side[0]}nat"
+        if lookup.state != UNTRACKED and (connection := self._packet.connection) is not None:
+            tracked |= original_fields(connection, self._told, lookup.state)
+        flow = f"{flow_text(fields)},{flow_text(tracked)}"
+        self._todo.append(_Todo(fork.bridge, flow, fork.table, offset + fork.step))
+
+    def _translation(self, fork: Fork, zone: int, fields: dict[str, str], offset: int) -> Translation | None:
+        """NAT of the packet: of the connection that it is of, else as the flow has it for a new one."""
+        if (reply := undone(self._translations, fields, zone)) is not None:
+            return reply
+        entries = () if self._translations else self._dumped(fork, zone)
+        known = (of_entry(line, fields, zone) for line in entries)
+        new = asked_for(self._walk.steps[offset + fork.step].actions, fields, zone)
+        return next(filter(None, known), new)
+
+    def _conntrack(self, fork: Fork, zone: int) -> ConntrackLookup:
+        """State and mark of the packet's connection: of its entry, else as conntrack would set them."""
+        connection = self._packet.connection
+        if connection is None:
+            return ConntrackLookup(zone, UNTRACKED, 0, known=False)
+        if zone in self._remembered:
+            return ConntrackLookup(zone, *self._remembered[zone], known=False)
+        return look_up(connection, self._told, zone, lambda: self._dumped(fork, zone))
+
+    def _dumped(self, fork: Fork, zone: int) -> list[str]:
+        """The connections of a zone."""
+        if fork.bridge not in self._names.bridges:
+            return []
+        kind = self._names.bridge(fork.bridge).datapath_type
+        dump = self._appctl(fork.bridge, "dpctl/dump-conntrack", f"{kind}@ovs-{kind}", f"zone={zone}")
+        return dump.splitlines()
+
+
+def _command(todo: _Todo) -> Command:
+    if todo.table is None:
+        return "ofproto/trace", todo.bridge, todo.flow
+    return "ofproto/trace-packet-out", todo.bridge, todo.flow, f"resubmit(,{todo.table})"

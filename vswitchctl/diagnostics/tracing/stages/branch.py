@@ -1,0 +1,64 @@
+"""Select the steps of one copy of a traced packet, and group them by bridge. Pure."""
+
+from __future__ import annotations
+
+import re
+
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.pipeline.tables import CLASSIFY, FLOOD, LEARNED_IDS, Table
+from vswitchctl.pipeline.trace_text import TraceStep
+
+_NEXT_TABLE = re.compile(r"(?:goto_table:|resubmit\(,|[(,]table=)(\d+)")
+
+Visit = list[int]
+"""The steps of a packet from its entry into a bridge until it leaves that bridge or is dropped."""
+
+
+def visits_up_to(walk: Walk, last: int) -> list[Visit]:
+    """Return the steps of the packet copy that reaches step `last`, grouped by visit to a bridge."""
+    visits: list[Visit] = []
+    for number in _without_other_copies(walk, last):
+        if not visits or walk.steps[number].table == CLASSIFY.id:
+            visits.append([])
+        visits[-1].append(number)
+    return visits
+
+
+def _without_other_copies(walk: Walk, last: int) -> list[int]:
+    """Return the steps up to `last`, without the steps of other copies of the packet.
+
+    Open vSwitch lists the steps of all copies of a flooded packet in one sequence.
+    """
+    branch: list[int] = []
+    for number in walk.way_to(last):
+        step = walk.steps[number]
+        if step.table in LEARNED_IDS and number != last:
+            continue
+        if branch and not _follows(walk.steps[branch[-1]], step):
+            floods = [
+                position
+                for position, earlier in enumerate(branch)
+                if is_flood(walk.steps[earlier]) and walk.steps[earlier].bridge == step.bridge
+            ]
+            if floods:
+                del branch[floods[-1] + 1 :]
+        branch.append(number)
+    return branch
+
+
+def _follows(previous: TraceStep, step: TraceStep) -> bool:
+    return step.table == CLASSIFY.id or (previous.bridge == step.bridge and step.table in _next_ids(previous))
+
+
+def _next_ids(step: TraceStep) -> set[int]:
+    return set(map(int, _NEXT_TABLE.findall(" ".join(step.actions))))
+
+
+def leads_to(step: TraceStep, *tables: Table) -> bool:
+    """Check whether the actions of a step send the packet to one of these tables."""
+    return not _next_ids(step).isdisjoint(table.id for table in tables)
+
+
+def is_flood(step: TraceStep) -> bool:
+    """Check whether a step copies the packet to the ports of its network."""
+    return step.table == FLOOD.id and any("resubmit" in action for action in step.actions)

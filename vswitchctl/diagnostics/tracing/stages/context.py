@@ -1,0 +1,86 @@
+"""The facts of one traced direction from which its stages are derived."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.verdict import Decision, Judge
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.model.state import Owner
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.trace import Stage, StageKind
+from vswitchctl.pipeline import cookies
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
+from vswitchctl.pipeline.words import Names
+
+
+@dataclass(frozen=True)
+class Context:
+    """A packet, the path that Open vSwitch reported for it, and the verdict on that path."""
+
+    hosts: Hosts
+    judge: Judge
+    source: Sender
+    packet: Packet
+    walk: Walk
+    decision: Decision
+
+    @property
+    def topology(self) -> Topology:
+        return self.source.topology
+
+    @property
+    def dropping_step(self) -> int | None:
+        """Return the step at which the flows drop the packet, or None if they do not drop it."""
+        is_dropped = self.decision.verdict in ("blocked", "rejected", "dropped")
+        return self.decision.decided if is_dropped and self.decision.loss is None else None
+
+    def names(self, step: int) -> Names:
+        """Return the mapping from numeric IDs to names for the bridge of a step."""
+        bridge, names = self.walk.steps[step].bridge, self.hosts.names
+        return names.of_bridge(bridge) if bridge in names.bridges else Names()
+
+    def cause(self, step: int) -> tuple[Owner, int] | None:
+        """Return the entity and the rule from which the flow of a step was compiled."""
+        return self.judge.owner(self.walk.steps[step])
+
+    def network(self, step: int) -> str:
+        """Return the network that the packet is in after a step, or '' if it is in no network."""
+        return self.names(step).networks.get(self.walk.register(NETWORK, step), "")
+
+    def receiver(self, step: int) -> str:
+        """Return what is connected to the output port that the flows have chosen by the given step."""
+        port = self.walk.steps[step].bridge, self.walk.register(OUT_PORT, step)
+        return self.hosts.names.behind.get(port, "")
+
+    def host(self, bridge: str) -> str:
+        return self.hosts.host_of(bridge) or self.hosts.names.host
+
+    def place(self, bridge: str) -> str:
+        """Name a bridge, and also its host if the topology has several hosts."""
+        is_site = len(self.topology.hosts) > 1
+        return f"bridge {bridge} of host {self.host(bridge)}" if is_site else f"bridge {bridge}"
+
+    def line(self, cause: tuple[Owner, int] | None) -> str:
+        """Return ' (FILE:LINE)' for an entity or its rule, or '' if the line is unknown."""
+        source = self.hosts.names.source(*cause) if cause else None
+        return f" ({source})" if source else ""
+
+    def stage(
+        self, kind: StageKind, bridge: str, text: str, cause: tuple[Owner, int] | None = None, **fields: Any
+    ) -> Stage:
+        """Create a stage on a bridge. `cause` is the entity and the rule that decide in this stage."""
+        if cause is not None:
+            source = self.hosts.names.source(*cause)
+            fields |= {"entity": cause[0].text, "rule": cookies.shown_rule(*cause), "source": source}
+        return Stage(kind=kind, text=text, host=self.host(bridge), bridge=bridge, **fields)
+
+    def stage_at(
+        self, kind: StageKind, step: int, text: str, cause: tuple[Owner, int] | None = None
+    ) -> Stage:
+        """Create the stage of a step. The stage stops the packet if that step drops it."""
+        return self.stage(kind, self.walk.steps[step].bridge, text, cause, stops=step == self.dropping_step)

@@ -1,0 +1,54 @@
+"""Derive the stages of VLANs, tunnels and links between bridges from the steps of a trace."""
+
+from __future__ import annotations
+
+from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.model.state import PortKey
+from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.trace import Stage
+
+_ENCAPSULATIONS = {"vxlan": "VXLAN", "geneve": "Geneve"}
+
+
+def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
+    """Return the stage in which the output of a step carries the packet to another bridge."""
+    output, names = context.walk.outputs.get(number), context.hosts.names
+    if output is None or output.bridge == far_bridge:  # A VLAN interface's patch port stays on its bridge.
+        return None
+    port = output.bridge, output.port
+    near, far = context.place(output.bridge), context.place(far_bridge)
+    to_host = context.host(far_bridge)
+    if port in names.tunnels:
+        kind = names.ports[PortKey(output.bridge, names.port_names[port])].type
+        text = f"{_ENCAPSULATIONS.get(kind, kind)} tunnel with VNI {output.vni} from {near} to {far}"
+        return context.stage("tunnel", output.bridge, text, vni=output.vni, to_host=to_host)
+    uplink = context.topology.nodes.get(names.behind.get(port, ""))
+    if isinstance(uplink, Uplink):
+        if uplink.lan:
+            text = f"the packet leaves {near}, crosses LAN {uplink.lan} and arrives at {far}"
+        else:
+            text = f"the packet leaves {near}, crosses the physical LAN and arrives at {far}"
+        text += f" ({_tagging(output.vid)})"
+        return context.stage("vlan", output.bridge, text, vlan=output.vid, to_host=to_host)
+    text = f"the packet crosses the link from {near} to {far} ({_tagging(output.vid)})"
+    return context.stage("link", output.bridge, text, vlan=output.vid, to_host=to_host)
+
+
+def exit_stage(context: Context, number: int, end: str) -> Stage | None:
+    """Return the stage in which the packet leaves the last bridge for an uplink or a Linux bridge."""
+    node, bridge = context.topology.nodes.get(end), context.walk.steps[number].bridge
+    if isinstance(node, LinuxBridge):
+        return context.stage(
+            "link", bridge, f"the packet goes from {context.place(bridge)} to Linux bridge {end}"
+        )
+    if not isinstance(node, Uplink):
+        return None
+    output = context.walk.outputs.get(number)
+    # A packet for an unresolved next hop has no output yet, so the tag comes from the uplink's trunk.
+    vlan = output.vid if output is not None else node.trunk.get(context.network(number))
+    text = f"the packet leaves {context.place(bridge)} through uplink {end} ({_tagging(vlan)})"
+    return context.stage("vlan", bridge, text, vlan=vlan)
+
+
+def _tagging(vlan: int | None) -> str:
+    return "untagged" if vlan is None else f"VLAN {vlan}"

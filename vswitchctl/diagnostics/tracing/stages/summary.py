@@ -1,0 +1,160 @@
+"""Assemble the stages of one direction of a trace, from its source to the place at which it ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from vswitchctl.diagnostics.tracing.losses import Loss
+from vswitchctl.diagnostics.tracing.stages.branch import Visit, visits_up_to
+from vswitchctl.diagnostics.tracing.stages.bridge import bridge_stages
+from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.diagnostics.tracing.stages.links import crossing_stage, exit_stage
+from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
+from vswitchctl.diagnostics.tracing.verdict import Destination, end_words, with_unresolved
+from vswitchctl.model.topology import LinuxBridge, Uplink
+from vswitchctl.model.trace import Stage
+from vswitchctl.pipeline.tables import CLASSIFY
+from vswitchctl.topology.nearest import list_some
+
+
+def stages_of(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:
+    """Return the stages of a packet that is sent to `to`.
+
+    `arrived` lists everything that any copy of the packet reaches.
+    """
+    decision, walk, source = context.decision, context.walk, context.source
+    others = [end for end in arrived if end not in (source.end, source.via)]
+    ends = others if goal.anything or decision.verdict == "elsewhere" else []
+    ends = ends or [end for end in arrived if end in goal.wanted]
+    if decision.loss is not None:
+        last = decision.loss.step
+    elif decision.verdict == "delivered":
+        last = min((walk.reached[end] for end in ends), default=-1)
+    else:
+        last = -1 if decision.decided is None else decision.decided
+    visits = visits_up_to(walk, last)
+    stages = [*_source_stages(context, visits), *_path_stages(context, visits)]
+    if decision.loss is not None:
+        stages += _loss_stages(context, decision.loss)
+    elif decision.verdict in ("delivered", "elsewhere") and len(ends) > 1:
+        stages = [*_shared_stages(context, visits, ends), _several_stage(context, to, ends)]
+    elif decision.verdict in ("delivered", "elsewhere", "answered"):
+        end = ends[0] if ends else ""
+        if context.topology.interface(end) and not any(stage.kind == "inbound-acl" for stage in stages):
+            # A flooded packet skips the ACL tables on its way to an endpoint that has no ACLs.
+            stages.append(context.stage("inbound-acl", walk.steps[last].bridge, f"no ACL on {end}"))
+        stages += filter(None, _arrival_stages(context, last, to, end))
+    elif not stages[-1].stops:
+        stages.append(context.stage("switch", source.bridge, decision.sentence, stops=True))
+    if goal.apart and stages[-1].stops and stages[-1].kind in ("switch", "router", "destination"):
+        isolation = f"no router connects network {source.network} to {goal.apart}"
+        stages[-1] = stages[-1].model_copy(update={"text": f"{stages[-1].text}; {isolation}"})
+    return tuple(stages)
+
+
+def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
+    source = context.source
+    node = context.topology.nodes.get(source.end)
+    network = next(filter(None, (context.network(visit[0]) for visit in visits)), source.network)
+    noun = "uplink " if isinstance(node, Uplink) else "Linux bridge " if isinstance(node, LinuxBridge) else ""
+    text = noun + end_words(source.end)
+    text += f" in network {network}" if network and text.endswith(source.end) else ""
+    text += "" if source.via else f" on {context.place(source.bridge)}"
+    text += f" sends {describe_packet(context.packet)}"
+    tag = context.packet.fields.get("dl_vlan", "")
+    vlan = int(tag) if tag.isdecimal() else None
+    yield context.stage("source", source.bridge, text + (f", in VLAN {tag}" if tag else ""), vlan=vlan)
+    if source.via:
+        text = f"the packet goes from Linux bridge {source.via} to {context.place(source.bridge)}"
+        yield context.stage("link", source.bridge, text)
+
+
+def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
+    walk, source = context.walk, context.source
+    sender = source.end if source.is_end and not source.via else ""
+    for previous, visit in zip([None, *visits], visits, strict=False):
+        if previous is not None:
+            crossing = crossing_stage(context, previous[-1], walk.steps[visit[0]].bridge)
+            if crossing is not None:
+                yield crossing
+            # A VM's tagged frame enters the bridge a second time, as a frame of its VLAN interface.
+            is_vlan_interface = sender and [walk.steps[number].table for number in previous] == [CLASSIFY.id]
+            tagged = f"{sender}.{context.packet.fields.get('dl_vlan')}"
+            sender = tagged if is_vlan_interface and context.topology.interface(tagged) else ""
+        yield from bridge_stages(context, visit, sender)
+
+
+def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -> Iterator[Stage]:
+    """Yield the stages that all copies of a packet pass before they take different paths."""
+    walk = context.walk
+    branches = [
+        {number for visit in visits_up_to(walk, walk.reached[end]) for number in visit} for end in ends
+    ]
+    shared = visits_up_to(walk, max(set.intersection(*branches), default=-1))
+    yield from _source_stages(context, visits)
+    yield from _path_stages(context, shared)
+
+
+def _several_stage(context: Context, to: str, ends: Sequence[str]) -> Stage:
+    """Return the last stage of a packet that arrives in several places."""
+    bridge, names = context.source.bridge, list_some([end_words(end) for end in ends])
+    if context.decision.verdict == "elsewhere":
+        return context.stage(
+            "destination",
+            bridge,
+            f"the packet reaches {names}, but does not reach the requested destination {to}",
+            stops=True,
+        )
+    verb = "can reach any of" if context.walk.unresolved else "reaches"
+    return context.stage("destination", bridge, with_unresolved(f"the packet {verb} {names}", context.walk))
+
+
+def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[Stage | None]:
+    """Yield the stages after the last flow. `end` is empty if the packet returns to its source."""
+    source, verdict = context.source, context.decision.verdict
+    bridge = context.walk.steps[last].bridge if last >= 0 else source.bridge
+    if verdict == "answered":
+        text = (
+            f"{context.place(bridge)} generates a reply for the sender {source.end}, and does not forward "
+            "the packet"
+        )
+        yield context.stage("destination", bridge, text)
+        return
+    yield exit_stage(context, last, end) if end else None
+    node = context.topology.nodes.get(end)
+    if verdict == "elsewhere":
+        text = (
+            f"the packet reaches {end_words(end)}, but does not reach the requested destination {to}"
+            if end
+            else context.decision.sentence
+        )
+    elif isinstance(node, Uplink):
+        target = to if to and to != end else "the destination"
+        text = f"{target} is outside the topology, so the trace ends at uplink {end}"
+    elif isinstance(node, LinuxBridge):
+        text = f"Linux bridge {end} receives the packet" + (f" for {to}" if to and to != end else "")
+    else:
+        network = f" in network {context.network(last)}" if context.topology.interface(end) else ""
+        receiver = end_words(end) + network
+        text = f"{receiver} on {context.place(bridge)} receives the packet"
+    yield context.stage(
+        "destination", bridge, with_unresolved(text, context.walk), stops=verdict == "elsewhere"
+    )
+
+
+def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
+    """Yield the link on which a fault loses the packet, and the fault.
+
+    The stage does not describe the fault, because a tenant may not be allowed to see its details.
+    """
+    bridge = context.walk.steps[loss.step].bridge if loss.step >= 0 else context.source.bridge
+    link = None
+    if loss.far_bridge:
+        link = crossing_stage(context, loss.step, loss.far_bridge)
+    elif loss.step >= 0:
+        exits = context.walk.exits.items()
+        end = next((end for end, copies in exits if any(copy.step == loss.step for copy in copies)), "")
+        link = exit_stage(context, loss.step, end)
+    if link is not None:
+        yield link
+    yield context.stage("fault", bridge, "the packet is lost here because of a fault", stops=True)

@@ -1,0 +1,394 @@
+"""Packet tracing (traceflow): from the ingress port to the destination and back, across hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import replace
+from ipaddress import ip_address, ip_interface
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.flows.answer import FlowService
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.packet_fields import Headers, headers_of, protocol_word
+from vswitchctl.diagnostics.tracing.bridge_firewall import with_remark
+from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, state_of
+from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
+from vswitchctl.diagnostics.tracing.packet import (
+    UNDECLARED,
+    Packet,
+    address_of,
+    answer_mac,
+    exits_to_undeclared,
+    first_packet,
+    group_mac,
+    in_network,
+)
+from vswitchctl.diagnostics.tracing.path import Appctl, Walker, of_answer
+from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
+from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
+from vswitchctl.diagnostics.tracing.stages.summary import stages_of
+from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.features.dhcp.compile import service_end
+from vswitchctl.features.dhcp.trace import as_dhcp_request, is_served, reply_addresses
+from vswitchctl.model.health import ReadHealth
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.model.trace import Stage, TraceRequest, TraceView, Way
+from vswitchctl.pipeline.tables import FLOOD, ROUTE
+from vswitchctl.pipeline.trace_text import flow_text
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.topology.floating import possible_holders
+from vswitchctl.topology.mtu import network_mtus
+from vswitchctl.topology.nat import behind
+from vswitchctl.topology.routing import router_of
+
+
+class TraceService:
+    """Thread-safe. The traced packet is never sent, but the hosts on its path may send health probes."""
+
+    def __init__(
+        self,
+        flows: FlowService,
+        loop: Loop,
+        appctl: Appctl,
+        peers: Peers | None = None,
+        whole: Callable[[], Intent] = dict,
+        health: ReadHealth = lambda _: (),
+    ) -> None:
+        """peers: daemons of other hosts. whole: every topology, also those with no part on this host."""
+        self._flows = flows
+        self._loop = loop
+        self._appctl = appctl
+        self._peers = peers
+        self._whole = whole
+        self._health = health
+
+    def trace(self, request: TraceRequest) -> TraceView:
+        """Path and verdict of the packet, and of its reply. Raises NotFound, UserError, Unreachable."""
+        owners = self._loop.current()[0].desired.cookies
+        faults = SiteFaults(self._loop.host, self._health, self._peers)
+        hosts = Hosts(self._flows.names(), owners, self._appctl, self._peers, self._whole, faults)
+        headers = headers_of(request.packet)
+        hosts.read_faults(*(text for text in (request.source, request.to) if text and not address_of(text)))
+        hosts.meet(request.source)
+        source = in_network(find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers)
+        _refuse_long(source, request.size)
+        if source.is_end:
+            request, headers = as_dhcp_request(request, headers, source.mac)
+        to = _destination(hosts, source, request, headers)
+        holders = _holders(hosts, source, request.to)
+        to = None if holders else to
+        packet = first_packet(request, headers, source, to)
+        if request.to is not None and to is not None and source.via and source.via == to.via:
+            return with_remark(_not_ours(source, to, packet), source, to, self._loop.host)
+        goal = Destination(frozenset(), anything=True) if request.to is None else _goal(source, to)
+        if holders:
+            goal = Destination(holders, end=True, floating=request.to or "")
+        is_group = bool(group_mac(source, address_of(request.to)))
+        if is_group:
+            goal = Destination(frozenset(), anything=True)
+        name = request.to or "" if to is None else to.end
+        forth, walk = _way(hosts, packet, source, name, goal, told=_told(request, packet))
+        if forth.verdict == "delivered" and forth.reached == (service_end(source.network),):
+            return _served(hosts, packet, source, name, forth, walk)
+        if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED:
+            forth = _to_undeclared(forth, source, name)
+        if (goal.anything and not is_group) or goal.floating or _outer_endpoint(walk, source, name):
+            to = _end_at(hosts.names, source, walk, to)
+        if forth.verdict != "delivered" or to is None or not packet.has_answer:
+            delivered = forth.verdict in ("delivered", "answered")
+            view = TraceView(
+                source=source.end, to=name, sentence=forth.sentence, delivered=delivered, forth=forth
+            )
+            return with_remark(view, source, to, self._loop.host)
+        reply = _back(hosts, packet, source, to, walk)
+        view = _with_reply(source, to.end, forth, reply)
+        return with_remark(view, source, to, self._loop.host)
+
+
+def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
+    good = reply.verdict == "delivered"
+    outcome = "the reply comes back" if good else f"the reply does not come back: {reply.sentence}"
+    sentence = f"{forth.sentence}; {outcome}"
+    if reply.fault is not None:
+        sentence = f"the packet arrives at {to}, but the reply packet is then {reply.sentence}"
+    return TraceView(source=source.end, to=to, sentence=sentence, delivered=good, forth=forth, back=reply)
+
+
+def _served(hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, walk: Walk) -> TraceView:
+    """Return the result for a packet that the flows deliver to the DHCP and DNS service."""
+    served = is_served(packet.fields)
+    if not served:
+        sentence = (
+            f"dropped by the DHCP and DNS service of network {source.network}: the service accepts only "
+            "DHCP, DNS and ping"
+        )
+        refusal = forth.stages[-1].model_copy(update={"text": sentence, "stops": True})
+        stages = (*forth.stages[:-1], refusal)
+        forth = forth.model_copy(update={"verdict": "dropped", "sentence": sentence, "stages": stages})
+    if not served or not packet.has_answer:
+        return TraceView(source=source.end, to=to, sentence=forth.sentence, delivered=served, forth=forth)
+    end = service_end(source.network)
+    bridge, port = walk.exits[end][0][:2]
+    service = Sender(
+        source.stored, end, bridge, port, entity=f"networks/{source.network}", inside=source.network
+    )
+    fields = packet.turned(source, "").fields | reply_addresses(
+        source.topology, source.network, packet.fields
+    )
+    reply, _ = _way(hosts, Packet(fields), service, source.end, _goal(service, source), walk)
+    return _with_reply(source, to, forth, reply)
+
+
+def _to_undeclared(forth: Way, source: Sender, address: str) -> Way:
+    """Say that the packet leaves the declared network, without claiming that its destination exists."""
+    exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
+    sentence = (
+        f"the packet from {source.end} leaves the topology through {exits}; the topology does not declare "
+        f"address {address}, so the trace cannot tell whether a device has that address"
+    )
+    return forth.model_copy(update={"sentence": sentence, "unresolved": (address,)})
+
+
+def _refuse_long(source: Sender, size: int) -> None:
+    """Raise UserError where an interface's own kernel would not send the packet."""
+    interface = source.topology.interface(source.end)
+    if interface is not None:
+        mtu = interface.mtu or network_mtus(source.topology)[interface.network]
+        if size > mtu:
+            raise UserError(
+                f"endpoint {source.end} cannot send a packet of {size} bytes, because its MTU is {mtu}",
+                f"set --size to {mtu} or less",
+            )
+
+
+def _back(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk: Walk) -> Way:
+    if walk.translations:
+        packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
+    connection = packet.connection
+    address = connection[1] if connection is not None else ""
+    answer = packet.turned(to, answer_mac(to, address, source, packet))
+    return _way(hosts, answer, to, source.end, _goal(to, source), walk)[0]
+
+
+def _way(
+    hosts: Hosts,
+    packet: Packet,
+    source: Sender,
+    to: str,
+    goal: Destination,
+    answered: Walk | None = None,
+    told: GivenConnection | None = None,
+) -> tuple[Way, Walk]:
+    """answered: the path of the packet that this one is the reply to."""
+    stopped_hosts: list[HostDown] = []
+
+    def cross(node: str) -> HostNames:
+        try:
+            return hosts.cross(source.stored, node)
+        except HostDown as error:  # A flooded packet may still arrive by another branch.
+            stopped_hosts.append(error)
+            return hosts.names.without_bridge(node)
+
+    remembered, translations = (of_answer(answered), answered.translations) if answered else ({}, ())
+    walker = Walker(hosts.appctl, hosts.names, packet, remembered, told, cross, translations)
+    walk = walker.from_port(source.bridge, source.port)
+    judge = Judge(hosts.names, hosts.owners)
+    if not goal.end and not goal.anything:
+        goal, to = _address_goal(walk, source, goal, to)
+    losses = Losses(hosts, source, walk, packet.size, packet.ip_version)
+    decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
+    if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
+        raise stopped_hosts[0]
+    cut_off = set(hosts.names.tunnels.values())
+    arrived = sorted(end for end in walk.reached if losses.before_end(end) is None)
+    ends = tuple(end for end in arrived if end not in cut_off)
+    reached = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
+    if decision.loss is not None:
+        reached = decision.loss.step
+    shown = walk.way_to(reached) if reached is not None else _to_the_end(walk, decision.decided)
+    way = Way(
+        packet=flow_text(packet.fields),
+        bridge=source.bridge,
+        verdict=decision.verdict,
+        sentence=decision.sentence,
+        hops=tuple(judge.hop(walk.steps[number]) for number in shown),
+        decided=shown.index(decision.decided) if decision.decided in shown else None,
+        reached=ends,
+        states=tuple(
+            f"zone {lookup.zone}: {lookup.state}" + (" (existing connection)" if lookup.known else "")
+            for lookup in walk.asked
+        ),
+        fault=None if decision.loss is None else fault_view(decision.loss.fault),
+        unresolved=tuple(dict.fromkeys(walk.unresolved)),
+        stages=stages_of(Context(hosts, judge, source, packet, walk, decision), to, goal, ends),
+    )
+    return way, walk
+
+
+def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -> tuple[Destination, str]:
+    """Return the goal of a packet for an address, and its description.
+
+    Besides the uplinks, the goal can be the network's service or an endpoint that is the next hop of a route.
+    """
+    if service_end(source.network) in walk.reached:
+        return Destination(frozenset(), anything=True), address
+    if end := _outer_endpoint(walk, source, address):
+        return Destination(frozenset({end})), end
+    routed = any(step.table == ROUTE.id for step in walk.steps)
+    next_hops = walk.reached.keys() & source.topology.endpoints().keys() - {source.end}
+    flooded = any(step.table == FLOOD.id for step in walk.steps) and len(walk.reached) > 1
+    if routed and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
+        return Destination(frozenset(next_hops)), f"{address} through {' or '.join(sorted(next_hops))}"
+    return goal, address
+
+
+def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
+    """Return the endpoint with this address if the packet has reached it through NAT, or else ''."""
+    for end in walk.reached if walk.translations else ():
+        interface = source.topology.interface(end)
+        if interface is not None and address in _addresses(interface.ip, 4):
+            return end
+    return ""
+
+
+def _to_the_end(walk: Walk, decided: int | None) -> list[int]:
+    """The path of a packet that did not arrive: the branch with the deciding step, up to its end."""
+    paths = [walk.way_to(end) for end in walk.ends]
+    return next((path for path in paths if decided in path), list(range(len(walk.steps))))
+
+
+def _told(request: TraceRequest, packet: Packet) -> GivenConnection | None:
+    """The packet's connection, as the request gives it. Raises UserError where that is ambiguous."""
+    if bool(request.ct_state) + bool(request.established) > 1:
+        raise UserError(
+            "--established and --ct-state both set the conntrack state", "use only one of the two options"
+        )
+    opened = None
+    if request.connection:
+        opened = Packet(headers_of(request.connection)).connection
+        if opened is None:
+            raise UserError(
+                (
+                    f"the value '{request.connection}' of --connection does not describe a packet that "
+                    "opens a connection"
+                ),
+                (
+                    "describe the first packet of the connection, for example: "
+                    "tcp,ip_src=10.1.0.21,ip_dst=10.1.0.11,tcp_src=40000,tcp_dst=80"
+                ),
+            )
+    state = state_of(request.ct_state) if request.ct_state else ESTABLISHED if request.established else ""
+    if not state and opened is None:
+        return None
+    return GivenConnection(state, opened, packet.is_error)
+
+
+def _end_at(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
+    """The one end that a packet came to, which answers; behind a Linux bridge the one that it is for."""
+    if len(walk.reached) != 1:
+        return None
+    (end,) = walk.reached
+    if end in source.topology.endpoints():
+        return find_sender(names, f"{source.topology.name}/{end}")
+    return otherwise if otherwise is not None and otherwise.via == end else None
+
+
+def _destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
+    """An end, by its name, or by its address in a network that the source can reach; None: neither."""
+    text = request.to or headers.get("nw_dst") or headers.get("ipv6_dst") or ""
+    try:
+        address = str(ip_address(text))
+    except ValueError:
+        if request.to is None:
+            return None
+        hosts.meet(text)
+        return find_sender(hosts.names, text)
+    if (inner := _translated(source, address, request, headers)) is not None:
+        hosts.meet(inner)
+        return find_sender(hosts.names, inner)
+    version = ip_address(address).version
+    topology, routers = source.topology, router_of(source.topology)
+    networks = [source.network]
+    networks += [
+        name for name in routers if routers[name] == routers.get(source.network) and name not in networks
+    ]
+    for network in networks:
+        for end, interface in topology.endpoints().items():
+            if interface.network == network and address in _addresses(interface.ip, version):
+                hosts.meet(f"{topology.name}/{end}")
+                with suppress(UserError):  # an end that is plugged into nothing now
+                    return find_sender(hosts.names, f"{topology.name}/{end}")
+    return None
+
+
+def _translated(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
+    """The interface behind an outer address of a router (NAT)."""
+    protocol = protocol_word(headers) or request.protocol
+    port = int(headers.get(f"{protocol}_dst") or request.port or 0)
+    found = behind(source.topology, address, protocol, port)
+    return None if found is None else f"{source.topology.name}/{found.end}"
+
+
+def _holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
+    """Where a floating address behind a gateway may be: ends, or the Linux bridges before them."""
+    address, topology = address_of(text), source.topology
+    routers = router_of(topology)
+    holders = set[str]()
+    for network in routers if address else ():
+        if network != source.network and routers[network] == routers.get(source.network):
+            for end in possible_holders(topology, network, address):
+                entered = end
+                with suppress(UserError, Unreachable):  # plugged into nothing, or on a host that is down
+                    hosts.meet(f"{topology.name}/{end}")
+                    entered = find_sender(hosts.names, f"{topology.name}/{end}").via or end
+                holders.add(entered)
+    return frozenset(holders)
+
+
+def _addresses(texts: Iterable[str], version: int) -> list[str]:
+    addresses = (ip_interface(text).ip for text in texts)
+    return [str(address) for address in addresses if address.version == version]
+
+
+def _goal(source: Sender, to: Sender | None) -> Destination:
+    """The end, or the Linux bridge before it; for an address anything outside."""
+    if to is not None:
+        same = (to.topology.name, to.network) == (source.topology.name, source.network)
+        routers = router_of(source.topology)
+        joined = to.topology.name == source.topology.name and source.network in routers
+        joined = joined and routers[source.network] == routers.get(to.network)
+        return Destination(
+            frozenset({to.via or to.end}), True, "" if same or joined else f"network {to.network}"
+        )
+    nodes = source.topology.nodes
+    uplinks = {name for name, node in nodes.items() if node.kind == "uplink"}
+    linux = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
+    return Destination(frozenset(uplinks | linux))
+
+
+def _not_ours(source: Sender, to: Sender, packet: Packet) -> TraceView:
+    sentence = (
+        f"endpoints {source.end} and {to.end} are both behind Linux bridge {to.via}, which forwards the "
+        "packet without Open vSwitch"
+    )
+    delivery = f"Linux bridge {to.via} delivers the packet to {to.end} without Open vSwitch"
+    way = Way(
+        packet=flow_text(packet.fields),
+        bridge=source.via,
+        verdict="delivered",
+        sentence=sentence,
+        hops=(),
+        stages=(
+            Stage(kind="source", text=f"{source.end} sends {describe_packet(packet)}", bridge=source.via),
+            Stage(kind="destination", text=delivery, bridge=source.via),
+        ),
+    )
+    return TraceView(source=source.end, to=to.end, sentence=sentence, delivered=True, forth=way)

@@ -1,0 +1,33 @@
+"""Describe the address that the switch must resolve before it can forward a packet. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import ip_address
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_WORDS
+from vswitchctl.pipeline.tables import OUTER_LEARNED
+from vswitchctl.topology.floating import possible_holders
+
+
+def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:
+    """Return the address for which the gateway would send an ARP request or a neighbour solicitation."""
+    words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
+    packed = b"".join(walk.register(word, step).to_bytes(4) for word in words)
+    # For a packet that is addressed to a virtual IP, the flows copy the destination instead of a constant.
+    return str(ip_address(packed)) if any(packed) else fields.get("nw_dst") or fields.get("ipv6_dst", "")
+
+
+def is_unresolved_neighbour(walk: Walk, step: int) -> bool:
+    """Return whether a step finds no MAC address for a destination in the outer subnet of a NAT router."""
+    return walk.steps[step].table == OUTER_LEARNED.id and walk.steps[step].priority is None
+
+
+def holder_macs(names: HostNames, walk: Walk, step: int, address: str) -> list[str]:
+    """Return the MAC addresses of the interfaces that may have a virtual IP."""
+    stored = names.intent[names.bridge(walk.steps[step].bridge).owner.topology]
+    tag = walk.register(NETWORK, step)
+    network = next((name for name, number in stored.tags.items() if number == tag), "")
+    return [stored.topology.endpoint_mac(end) for end in possible_holders(stored.topology, network, address)]

@@ -1,0 +1,71 @@
+"""Run many traces concurrently, with one batch of commands to the switches in each round. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from typing import TypeVar
+
+from vswitchctl.diagnostics.tracing.path import Command
+from vswitchctl.errors import UserError
+
+AT_ONCE = 256
+"""At most this many packets are traced at the same time, on one connection to ovs-vswitchd."""
+
+R = TypeVar("R")
+
+Following = Generator[Command, str, R]
+"""A generator that yields commands, receives the output of each command, and returns a result."""
+
+
+def together(
+    following: Iterable[Following[R]],
+    many: Callable[[Sequence[Command]], list[str | UserError]],
+    refused: Callable[[UserError], None],
+) -> Iterator[R | None]:
+    """Run the generators concurrently, and send one batch of commands in each round.
+
+    Yield the result of each generator, or None for a generator that raised UserError.
+    """
+    waiting = iter(following)
+    active: list[tuple[Following[R], Command]] = []
+    has_more = True
+    while has_more or active:
+        while has_more and len(active) < AT_ONCE:
+            started = next(waiting, None)
+            has_more = started is not None
+            if started is not None:
+                yield from _begin(started, active, refused)
+        if not active:
+            break
+        answers = many([command for _, command in active])
+        running, active = active, []
+        for (started, _), answer in zip(running, answers, strict=True):
+            yield from _carry_on(started, answer, active, refused)
+
+
+def _begin(
+    following: Following[R], active: list[tuple[Following[R], Command]], refused: Callable[[UserError], None]
+) -> Iterator[R | None]:
+    try:
+        active.append((following, next(following)))
+    except StopIteration as end:
+        yield end.value
+    except UserError as error:
+        refused(error)
+        yield None
+
+
+def _carry_on(
+    following: Following[R],
+    answer: str | UserError,
+    active: list[tuple[Following[R], Command]],
+    refused: Callable[[UserError], None],
+) -> Iterator[R | None]:
+    try:
+        command = following.throw(answer) if isinstance(answer, UserError) else following.send(answer)
+        active.append((following, command))
+    except StopIteration as end:
+        yield end.value
+    except UserError as error:
+        refused(error)
+        yield None

@@ -1,0 +1,221 @@
+"""Impact of an apply on traffic and on the switch, from two reachability matrices and the plan. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
+from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict
+from vswitchctl.diagnostics.verification.outside import outside_changes
+from vswitchctl.diagnostics.verification.view import decided_by
+from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
+from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state import DesiredState
+from vswitchctl.model.topology import Topology
+from vswitchctl.model.views import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
+from vswitchctl.topology.traffic import Traffic, kinds_of_traffic
+
+
+class Reason(NamedTuple):
+    """Why pairs change. traffic: numbers. stays: both ends are there before and after."""
+
+    gained: bool
+    traffic: tuple[int, ...]
+    networks: tuple[str, str]
+    before: Verdict | None
+    after: Verdict | None
+    stays: bool
+
+
+class Line(NamedTuple):
+    """Pairs that are gained or lost for one reason, and the first of them."""
+
+    reason: Reason
+    pairs: int
+    source: str
+    to: str
+
+
+class JointClass(NamedTuple):
+    """Endpoints that are of one class before and of one class after; None where they are not there."""
+
+    old: int | None
+    new: int | None
+
+
+@dataclass(frozen=True)
+class Impact:
+    """traffic: the kinds that the rules of both topologies tell apart. lines: the most pairs first."""
+
+    traffic: tuple[Traffic, ...]
+    old: Implied
+    new: Implied
+    lines: tuple[Line, ...]
+
+    def count(self, *, gained: bool) -> int:
+        """Pairs, once for each kind of traffic."""
+        return sum(
+            line.pairs * len(line.reason.traffic) for line in self.lines if line.reason.gained is gained
+        )
+
+    @property
+    def ending(self) -> int:
+        """Pairs of endpoints that stay, once for each kind: their open connections end."""
+        return sum(
+            line.pairs * len(line.reason.traffic)
+            for line in self.lines
+            if line.reason.stays and not line.reason.gained
+        )
+
+
+def impact(old: Topology, new: Topology) -> Impact:
+    """The change from one topology to another; one without nodes stands for none."""
+    traffic = kinds_of_traffic(old, new)
+    old_matrix, after = Implied(old, traffic), Implied(new, traffic)
+    joint = joint_classes(old_matrix, after)
+    by_reason: dict[Reason, Line] = {}
+    for a, sources in joint.items():
+        for b, targets in joint.items():
+            for line in _lines(old_matrix, after, (a, sources), (b, targets)):
+                line_of_reason = by_reason.get(line.reason)
+                by_reason[line.reason] = (
+                    line
+                    if line_of_reason is None
+                    else line_of_reason._replace(pairs=line_of_reason.pairs + line.pairs)
+                )
+    lines = sorted(
+        by_reason.values(), key=lambda line: (line.reason.gained, -line.pairs, line.source, line.to)
+    )
+    return Impact(traffic, old_matrix, after, tuple(lines))
+
+
+def joint_classes(old: Implied, new: Implied) -> dict[JointClass, list[PlacedEndpoint]]:
+    """Group the endpoints that are treated alike both before and after the change."""
+    classes: dict[JointClass, list[PlacedEndpoint]] = {}
+    for end in dict.fromkeys((*old.endpoints, *new.endpoints)):
+        key = JointClass(old.class_of.get(end), new.class_of.get(end))
+        classes.setdefault(key, []).append(new.endpoints.get(end) or old.endpoints[end])
+    return classes
+
+
+def _lines(
+    old: Implied,
+    new: Implied,
+    a: tuple[JointClass, list[PlacedEndpoint]],
+    b: tuple[JointClass, list[PlacedEndpoint]],
+) -> Iterator[Line]:
+    pairs = count_pairs(a[1], b[1])
+    if not pairs:
+        return
+    source, to = next((x, y) for x in a[1] for y in b[1] if x.node != y.node)
+    old_verdicts = _verdicts(old, a[0].old, b[0].old, source, to)
+    after = _verdicts(new, a[0].new, b[0].new, source, to)
+    stays = old_verdicts is not None and after is not None
+    changed: dict[tuple[bool, Verdict | None, Verdict | None], list[int]] = {}
+    for number in range(len(old.traffic)):
+        old_verdict = None if old_verdicts is None else old_verdicts[number]
+        will = None if after is None else after[number]
+        reached, reaches = old_verdict is not None and old_verdict.reaches, will is not None and will.reaches
+        if reached != reaches:
+            changed.setdefault((reaches, old_verdict, will), []).append(number)
+    for (gained, old_verdict, will), numbers in changed.items():
+        networks = source.network, to.network
+        yield Line(
+            Reason(gained, tuple(numbers), networks, old_verdict, will, stays), pairs, source.end, to.end
+        )
+
+
+def _verdicts(
+    implied: Implied, a: int | None, b: int | None, source: PlacedEndpoint, to: PlacedEndpoint
+) -> tuple[Verdict, ...] | None:
+    return None if a is None or b is None else implied.verdicts(source.end, to.end)
+
+
+def count_pairs(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
+    """Ordered pairs of different hosts."""
+    sources_by_node, targets_by_node = _by_node(sources), _by_node(targets)
+    own = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())
+    return sum(sources_by_node.values()) * sum(targets_by_node.values()) - own
+
+
+def _by_node(endpoints: Iterable[PlacedEndpoint]) -> Mapping[str, int]:
+    count_by_node: dict[str, int] = {}
+    for endpoint in endpoints:
+        count_by_node[endpoint.node] = count_by_node.get(endpoint.node, 0) + 1
+    return count_by_node
+
+
+MOST_LINES = 20
+
+PLUGS = ("port", "veth", "tap")
+
+
+def with_impact(intent: Intent, new: Stored, view: PlanView, desired: DesiredState) -> PlanView:
+    """A machine's plan, with its impact there."""
+    old = intent.get(new.topology.name)
+    return view.model_copy(update={"impact": impact_view(old, new, view, desired)})
+
+
+def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: DesiredState) -> ImpactView:
+    """view, desired: of the plan, without its impact."""
+    old_topology = old.topology if old is not None else Topology(name=new.topology.name)
+    changes = impact(old_topology, new.topology)
+    lines = tuple(_line(changes, line, old or new, new) for line in changes.lines[:MOST_LINES])
+    gained, lost = outside_changes(old, new)
+    replugged = {c.entity for c in view.changes if c.kind in PLUGS and c.action != "add"}
+    return ImpactView(
+        gained=changes.count(gained=True),
+        lost=changes.count(gained=False),
+        ending=changes.ending,
+        lines=lines,
+        more=len(changes.lines) - len(lines),
+        replugged=tuple(sorted(replugged)),
+        bridges=tuple(_flows(view, desired)),
+        acls=tuple(_acls(old_topology, new.topology)),
+        most_flows=MOST_FLOWS,
+        outside_gained=gained,
+        outside_lost=lost,
+    )
+
+
+def _line(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
+    reason, new_words = _words(changes.new, new, line, line.reason.after)
+    old_words, was_at = _words(changes.old, old, line, line.reason.before)
+    return ImpactLine(
+        gained=line.reason.gained,
+        traffic=tuple(changes.traffic[number].text for number in line.reason.traffic),
+        pairs=line.pairs,
+        source=line.source,
+        to=line.to,
+        networks=line.reason.networks,
+        reason=reason,
+        line=new_words,
+        before=old_words,
+        before_line=was_at,
+        ends_connections=line.reason.stays and not line.reason.gained,
+    )
+
+
+def _words(implied: Implied, stored: Stored, line: Line, verdict: Verdict | None) -> tuple[str, str | None]:
+    if verdict is None:
+        removed = line.source if line.source not in implied.endpoints else line.to
+        return f"endpoint {removed} does not exist", None
+    return decided_by(stored, implied, (line.source, line.to), verdict)
+
+
+def _flows(view: PlanView, desired: DesiredState) -> Iterator[FlowBudget]:
+    """Our flows by bridge. before: as they are now."""
+    counts = {count.bridge: count for count in view.flows}
+    for bridge in sorted(desired.flows.keys() | counts.keys()):
+        after, count = len(desired.flows.get(bridge, {})), counts.get(bridge)
+        current = after if count is None else after - count.add + count.remove
+        yield FlowBudget(bridge=bridge, before=current, after=after)
+
+
+def _acls(old: Topology, new: Topology) -> Iterator[AclBudget]:
+    old_costs = {cost.name: cost.flows for cost in acl_costs(old)}
+    after = {cost.name: cost.flows for cost in acl_costs(new)}
+    for name in dict.fromkeys((*old_costs, *after)):
+        yield AclBudget(acl=name, before=old_costs.get(name, 0), after=after.get(name, 0))

@@ -1,0 +1,132 @@
+"""Verify tenant isolation: no packet of one tenant reaches another, unless a router connects them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import permutations
+
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.verdict import Judge
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.view import line_of
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.topology import LinuxBridge
+from vswitchctl.model.verify import CounterexampleView, IsolationView
+from vswitchctl.pipeline.trace_text import flow_text
+from vswitchctl.topology.routing import networks_of
+
+TenantPair = tuple[str, str]
+
+
+@dataclass
+class Isolation:
+    """Every traced packet counts, whatever it was traced for."""
+
+    stored: Stored
+    implied: Implied
+    judge: Judge
+    _followed: dict[str, int] = field(default_factory=dict)
+    _lost: dict[str, int] = field(default_factory=dict)
+    _tried: dict[TenantPair, set[tuple[str, str]]] = field(default_factory=dict)
+    _false: dict[TenantPair, CounterexampleView] = field(default_factory=dict)
+    _asked: list[TenantPair] = field(default_factory=list)
+
+    def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
+        """Choose the pairs of tenants: of these endpoints; all where these are all."""
+        is_complete = len(sources) == len(targets) == len(self.implied.endpoints)
+        of = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
+        self._asked = [
+            (a, b)
+            for a, b in permutations(self.stored.topology.tenants, 2)
+            if is_complete or (a in of[0] and b in of[1])
+        ]
+
+    def note(self, source: str, to: str | None, packet: Packet, walk: Walk) -> None:
+        """Count a packet and its path. to: the endpoint that it was for."""
+        sender = self.implied.endpoints[source]
+        self._followed[sender.tenant] = self._followed.get(sender.tenant, 0) + 1
+        if to is not None and self.implied.endpoints[to].tenant != sender.tenant:
+            pair = sender.tenant, self.implied.endpoints[to].tenant
+            self._tried.setdefault(pair, set()).add((source, to))
+        for reached in sorted(walk.reached):
+            network = self._network(reached)
+            if network is None:
+                continue
+            pair = sender.tenant, self.stored.topology.networks[network].tenant
+            if pair[0] != pair[1] and not self._routers(sender.network, network):
+                self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
+
+    def lose(self, source: str) -> None:
+        """Count a packet that goes to a machine which cannot be asked."""
+        tenant = self.implied.endpoints[source].tenant
+        self._lost[tenant] = self._lost.get(tenant, 0) + 1
+
+    def _network(self, end: str) -> str | None:
+        """Of an endpoint or a Linux bridge; None for an uplink, which leads out."""
+        if end in self.implied.endpoints:
+            return self.implied.endpoints[end].network
+        node = self.stored.topology.nodes.get(end)
+        return node.network if isinstance(node, LinuxBridge) else None
+
+    def _routers(self, network: str, other_tenant: str) -> list[str]:
+        routers = self.stored.topology.routers
+        return [
+            name for name, router in routers.items() if {network, other_tenant} <= set(networks_of(router))
+        ]
+
+    def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
+        path = [walk.steps[number] for number in walk.way_to(walk.reached[reached])]
+        strange = next(
+            (step for step in path if step.priority is not None and self.judge.owner(step) is None), None
+        )
+        if strange is None:
+            sentence = f"a packet from {source} reaches {reached}"
+        else:
+            sentence = (
+                f"a packet from {source} reaches {reached}, through a flow on bridge {strange.bridge} that "
+                "vswitchctl did not install"
+            )
+        return CounterexampleView(
+            source=source,
+            reached=reached,
+            packet=flow_text(packet.fields),
+            sentence=sentence,
+            hops=tuple(map(self.judge.hop, path)),
+        )
+
+    def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
+        """Return the result for each pair of tenants. `exposed` is the number of missing protections."""
+        return tuple(self._view(*pair, exposed) for pair in self._asked)
+
+    def _view(self, tenant: str, other_tenant: str, exposed: int) -> IsolationView:
+        networks = self.stored.topology.networks
+        routers = [
+            name
+            for name, router in self.stored.topology.routers.items()
+            if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
+        ]
+        false = self._false.get((tenant, other_tenant))
+        sends = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
+        followed, unfollowed = self._followed.get(tenant, 0), self._lost.get(tenant, 0)
+        return IsolationView(
+            tenant=tenant,
+            other=other_tenant,
+            status=(
+                "false"
+                if false
+                else "declared"
+                if routers
+                else "holds"
+                if (followed or not sends) and not unfollowed and not exposed
+                else "unproven"
+            ),
+            routers=tuple(routers),
+            line=line_of(self.stored, f"routers/{routers[0]}") if routers else None,
+            traces=followed,
+            pairs=len(self._tried.get((tenant, other_tenant), ())),
+            lost=unfollowed,
+            counterexample=false,
+            exposed=exposed,
+        )

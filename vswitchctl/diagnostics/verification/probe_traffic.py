@@ -1,0 +1,385 @@
+"""Reachability probe by kind of traffic: real pings, UDP and TCP between endpoints of an applied topology.
+
+Every endpoint listens on the ports that stand for a kind, and answers with its name; a ping counts where its
+target received it, too. So an answer is known by its endpoint, whatever address it has. All sockets are in
+their endpoint's namespace and bound to its device; one loop serves them all.
+"""
+
+from __future__ import annotations
+
+import errno
+import resource
+import secrets
+import selectors
+import socket
+import struct
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.verification.probe import NOT_NOW, QUIET, RETRY, TIMEOUT, received, unless_not_now
+from vswitchctl.diagnostics.verification.reachability import Family, first_addresses
+from vswitchctl.drivers.netns import enter
+from vswitchctl.errors import UserError
+from vswitchctl.model.topology import Interface, Namespace, Topology, split_end
+from vswitchctl.topology.traffic import ECHO, ECHO_REPLY, ICMP, ICMPV6, TCP, UDP, Traffic, source_ports
+
+IP_FREEBIND, IPV6_FREEBIND = 15, 78
+"""linux/in.h, linux/in6.h: bind to an address that is not usable yet, as IPv6's are for some seconds."""
+
+BACKLOG = 1024
+SOCKETS = 65536
+"""Open files at most: one for each connection that is tried."""
+
+_HEADER = struct.Struct("!4s8sI")
+"""Magic, the run's nonce, number of the question."""
+_MAGIC = b"vswt"
+
+ASKED = (ICMP, ICMPV6, TCP, UDP)
+"""Protocols that the probe can send."""
+
+
+class Ask(NamedTuple):
+    """A query of an endpoint to an address: any endpoint that has it may answer."""
+
+    source: str
+    address: str
+    traffic: Traffic
+
+
+@dataclass
+class Heard:
+    """answered: endpoints that answered. unasked: why some could not be asked."""
+
+    answered: dict[Ask, set[str]] = field(default_factory=dict)
+    unasked: dict[Ask, str] = field(default_factory=dict)
+
+
+def asks(topology: Topology, questions: Iterable[tuple[str, str, Traffic]]) -> dict[Ask, list[str]]:
+    """Each packet once -> its targets: several where tenants have the same addresses."""
+    endpoints = topology.endpoints()
+    targets_by_packet: dict[Ask, list[str]] = {}
+    for source, to, traffic in questions:
+        families = {int(v): text for v, text in first_addresses(endpoints[to]).items()}
+        if traffic.version and traffic.version in families:
+            targets_by_packet.setdefault(Ask(source, families[traffic.version], traffic), []).append(to)
+    return targets_by_packet
+
+
+def probe_traffic(
+    topology: Topology,
+    questions: Mapping[Ask, Iterable[str]],
+    wanted: Mapping[Ask, Iterable[str]],
+    *,
+    absent: Collection[str] = (),
+    quiet: float = QUIET,
+    timeout: float = TIMEOUT,
+) -> Heard:
+    """Ask all at once. Takes `quiet` seconds where all that is wanted answers, else `timeout`.
+
+    The namespaces in `absent` are on other hosts. A target in such a namespace counts as having replied if an
+    echo reply arrives from its address.
+
+    Raises UserError where a namespace or device is not there, or the caller is not root.
+    """
+    _raise_limit()
+    with ExitStack() as stack:
+        exchange = _Exchange(topology, questions, absent, stack)
+        start = time.monotonic()
+        while True:
+            exchange.round(RETRY)
+            observed = exchange.heard
+            complete = all(
+                observed.answered.get(ask, set()).issuperset(ends)
+                for ask, ends in wanted.items()
+                if ask not in observed.unasked
+            )
+            if time.monotonic() - start >= (quiet if complete else timeout):
+                return observed
+
+
+def _family(traffic: Traffic) -> Family:
+    return 4 if traffic.version == 4 else 6
+
+
+def _raise_limit() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    limit = SOCKETS if hard == resource.RLIM_INFINITY else min(hard, SOCKETS)
+    if soft < limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+
+
+class _Exchange:
+    """The sockets of one run, and what came in by them."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        questions: Mapping[Ask, Iterable[str]],
+        absent: Collection[str],
+        stack: ExitStack,
+    ) -> None:
+        self.heard = Heard()
+        self._asks = list(questions)
+        self._nonce = secrets.token_bytes(8)
+        self._ident = secrets.randbelow(1 << 16)
+        self._source_ports = source_ports(topology)
+        self._pinged: dict[int, set[str]] = {}
+        self._absent_targets = [
+            {end for end in ends if split_end(end)[0] in absent} for ends in questions.values()
+        ]
+        self._replied: set[int] = set()
+        self._senders: dict[tuple[str, int, int], socket.socket] = {}
+        self._connects: dict[int, socket.socket] = {}
+        self._stack = stack
+        self._selector = stack.enter_context(selectors.DefaultSelector())
+        endpoints = topology.endpoints()
+        by_node: dict[str, list[str]] = {}
+        targets = {end for ends in questions.values() for end in ends}
+        for end in endpoints:
+            node = split_end(end)[0]
+            if (
+                isinstance(topology.nodes[node], Namespace)
+                and node not in absent
+                and (end in targets or any(ask.source == end for ask in self._asks))
+            ):
+                by_node.setdefault(node, []).append(end)
+        ports: list[tuple[Family, int, int]] = sorted(
+            {(_family(ask.traffic), ask.traffic.protocol, ask.traffic.port) for ask in self._asks}
+        )
+        idents: dict[str, list[int]] = {}
+        for number, ask in enumerate(self._asks):
+            idents.setdefault(ask.source, []).append(number)
+            if ask.traffic.protocol not in ASKED:
+                self.heard.unasked[ask] = (
+                    f"the probe cannot send traffic of type '{ask.traffic.name}' through a socket"
+                )
+        with ThreadPoolExecutor(1) as thread:
+            # A network namespace belongs to a thread, and this one ends here.
+            for node, ends in by_node.items():
+                thread.submit(enter, node).result()
+                for end in ends:
+                    opened = _Opening(end, endpoints[end], stack)
+                    thread.submit(self._open, opened, ports, idents.get(end, [])).result()
+
+    def _open(self, opening: _Opening, ports: list[tuple[Family, int, int]], idents: list[int]) -> None:
+        """Open an endpoint's sockets in its namespace: to answer with, then to ask with."""
+        end = opening.end
+        for version in opening.addresses:
+            sock = opening.raw(version)
+            self._senders[end, version, ECHO[version]] = sock
+            self._watch(sock, self._ping, end, version)
+            udp = opening.bound(version, socket.SOCK_DGRAM, self._source_ports)
+            self._senders[end, version, UDP] = udp
+            self._watch(udp, self._answer, end, version)
+        for family, protocol, port in ports:
+            if family in opening.addresses and protocol in (TCP, UDP):
+                kind = socket.SOCK_STREAM if protocol == TCP else socket.SOCK_DGRAM
+                self._listen(opening, family, kind, port)
+        for number in idents:
+            traffic = self._asks[number].traffic
+            if traffic.protocol == TCP and traffic.version in opening.addresses:
+                self._connects[number] = opening.bound(
+                    traffic.version, socket.SOCK_STREAM, self._source_ports
+                )
+
+    def _listen(self, opening: _Opening, version: Family, kind: socket.SocketKind, port: int) -> None:
+        try:
+            sock = opening.bound(version, kind, range(port, port + 1))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            word = TCP if kind is socket.SOCK_STREAM else UDP
+            for ask in self._asks:
+                if (ask.address, ask.traffic.protocol, ask.traffic.port) == (
+                    opening.addresses[version], word, port,
+                ):  # fmt: skip
+                    self.heard.unasked[ask] = (
+                        f"another program already uses port {port} on endpoint {opening.end}"
+                    )
+            return
+        if kind is socket.SOCK_STREAM:
+            sock.listen(BACKLOG)
+            self._watch(sock, self._accept, opening.end, version)
+        else:
+            self._watch(sock, self._serve, opening.end, version)
+
+    def _watch(self, sock: socket.socket, take: object, end: str, version: int) -> None:
+        self._selector.register(sock, selectors.EVENT_READ, (take, end, version))
+
+    def round(self, seconds: float) -> None:
+        """Ask what is not answered yet, then serve what comes in for `seconds`."""
+        for number, ask in enumerate(self._asks):
+            if ask not in self.heard.answered and ask not in self.heard.unasked:
+                with unless_not_now():
+                    self._send(number, ask)
+        end_of_round = time.monotonic() + seconds
+        while (remaining := end_of_round - time.monotonic()) > 0:
+            for key, _ in self._selector.select(remaining):
+                take, end, version = key.data
+                take(key.fileobj, end, version)
+
+    def _send(self, number: int, ask: Ask) -> None:
+        traffic, data = ask.traffic, _HEADER.pack(_MAGIC, self._nonce, number)
+        if traffic.protocol == TCP:
+            self._connect(number, ask)
+        elif traffic.protocol == UDP:
+            self._senders[ask.source, traffic.version, UDP].sendto(data, (ask.address, traffic.port))
+        else:
+            sock = self._senders[ask.source, traffic.version, ECHO[traffic.version]]
+            head = struct.pack("!BBHHH", ECHO[traffic.version], 0, 0, self._ident, number & 0xFFFF)
+            if traffic.version == 4:
+                head = head[:2] + struct.pack("!H", _checksum(head + data)) + head[4:]
+            sock.sendto(head + data, (ask.address, 0))
+
+    def _connect(self, number: int, ask: Ask) -> None:
+        """Once; again where it could not begin yet. The kernel retransmits what is lost."""
+        sock = self._connects.get(number)
+        if sock is None:
+            return
+        code = sock.connect_ex((ask.address, ask.traffic.port))
+        if code in (0, errno.EINPROGRESS):
+            del self._connects[number]
+            self._selector.register(sock, selectors.EVENT_READ, (self._told, number, 0))
+        elif code not in NOT_NOW:
+            self.heard.unasked[ask] = (
+                f"endpoint {ask.source} cannot connect to address {ask.address}: {errno.errorcode[code]}"
+            )
+
+    def _told(self, sock: socket.socket, number: int, _version: int) -> None:
+        """Note the endpoint that accepted; none where it was refused."""
+        try:
+            data = sock.recv(2048)
+        except OSError as error:
+            if error.errno in (errno.EAGAIN, errno.EINTR):
+                return
+            data = b""
+        self._selector.unregister(sock)
+        sock.close()
+        if (parsed := self._parse(data)) is not None:
+            self._note(number, parsed[1])
+
+    def _accept(self, listener: socket.socket, end: str, _version: int) -> None:
+        while True:
+            try:
+                sock, _ = listener.accept()
+            except OSError as error:
+                if error.errno not in NOT_NOW:
+                    raise
+                return
+            self._stack.enter_context(sock)  # the asking end closes it
+            with unless_not_now():
+                sock.send(_HEADER.pack(_MAGIC, self._nonce, 0) + end.encode())
+
+    def _serve(self, sock: socket.socket, end: str, _version: int) -> None:
+        for data, peer in received(sock):
+            if (parsed := self._parse(data)) is not None:
+                with unless_not_now():
+                    sock.sendto(_HEADER.pack(_MAGIC, self._nonce, parsed[0]) + end.encode(), peer)
+
+    def _answer(self, sock: socket.socket, _end: str, _version: int) -> None:
+        for data, _ in received(sock):
+            if (parsed := self._parse(data)) is not None:
+                self._note(*parsed)
+
+    def _ping(self, sock: socket.socket, end: str, version: int) -> None:
+        """A raw socket receives the requests that its kernel answers, and the replies."""
+        for packet, _ in received(sock):
+            message = packet[(packet[0] & 0xF) * 4 :] if version == 4 else packet
+            parsed = self._parse(message[8:])
+            if parsed is None:
+                continue
+            if message[0] == ECHO[version]:
+                self._pinged.setdefault(parsed[0], set()).add(end)
+            elif message[0] == ECHO_REPLY[version] and self._asks[parsed[0]].source == end:
+                self._replied.add(parsed[0])
+            if parsed[0] in self._replied:
+                for name in self._pinged.get(parsed[0]) or self._absent_targets[parsed[0]]:
+                    self._note(parsed[0], name)
+
+    def _note(self, number: int, name: str) -> None:
+        self.heard.answered.setdefault(self._asks[number], set()).add(name)
+
+    def _parse(self, data: bytes) -> tuple[int, str] | None:
+        """(number, name) of a packet of this run, else None."""
+        if len(data) < _HEADER.size:
+            return None
+        magic, nonce, number = _HEADER.unpack_from(data)
+        if magic != _MAGIC or nonce != self._nonce or number >= len(self._asks):
+            return None
+        return number, data[_HEADER.size :].decode()
+
+
+class _Opening:
+    """Makes sockets of an endpoint, by a thread in its namespace. Closed with the stack."""
+
+    def __init__(self, end: str, interface: Interface, stack: ExitStack) -> None:
+        self.end = end
+        self.addresses: dict[Family, str] = first_addresses(interface)
+        self._device = split_end(end)[1].encode()
+        self._stack = stack
+
+    def raw(self, version: Family) -> socket.socket:
+        return self._bound(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, 0)
+
+    def bound(self, version: int, kind: socket.SocketKind, ports: range) -> socket.socket:
+        """To the first address, and a port of these that is free; for one alone raises OSError EADDRINUSE."""
+        family: Family = 4 if version == 4 else 6
+        for port in _shuffled(ports):
+            try:
+                return self._bound(family, kind, 0, port)
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE or len(ports) == 1:
+                    raise
+        raise OSError(
+            errno.EADDRINUSE,
+            (
+                f"endpoint {self.end} has no free TCP or UDP port for the probe. These ports are all in "
+                f"use: {ports}"
+            ),
+        )
+
+    def _bound(self, version: Family, kind: socket.SocketKind, protocol: int, port: int) -> socket.socket:
+        family = socket.AF_INET if version == 4 else socket.AF_INET6
+        with ExitStack() as attempt:
+            sock = attempt.enter_context(socket.socket(family, kind, protocol))
+            sock.setblocking(False)
+            if kind is socket.SOCK_STREAM:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                # It is closed by a reset, so that no port stays taken and the next run may use it.
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            level, option = (
+                (socket.IPPROTO_IP, IP_FREEBIND) if version == 4 else (socket.IPPROTO_IPV6, IPV6_FREEBIND)
+            )
+            sock.setsockopt(level, option, 1)
+            try:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, self._device + b"\0")
+            except OSError as error:
+                if error.errno != errno.ENODEV:
+                    raise
+                raise UserError(
+                    f"the network device of endpoint '{self.end}' is not on this host",
+                    "to find the cause, run: vswitchctl show",
+                ) from None
+            sock.bind((self.addresses[version], port))
+            self._stack.push(attempt.pop_all())
+            return sock
+
+
+def _shuffled(ports: range) -> Iterator[int]:
+    """All of them, from a random one on."""
+    first = secrets.randbelow(len(ports))
+    yield from ports[first:]
+    yield from ports[:first]
+
+
+def _checksum(data: bytes) -> int:
+    """RFC 1071."""
+    data += bytes(len(data) % 2)
+    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
+    while total >> 16:
+        total = (total & 0xFFFF) + (total >> 16)
+    return ~total & 0xFFFF

@@ -1,0 +1,471 @@
+"""Verify the expected reachability matrix against the installed flows, by batches of `ofproto/trace`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from ipaddress import IPv4Address
+from typing import NamedTuple
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.flows.answer import FlowService
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.inventory.views import topology_view
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.losses import Loss, Losses
+from vswitchctl.diagnostics.tracing.packet import answer_mac
+from vswitchctl.diagnostics.tracing.path import Command, Walker, of_answer
+from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
+from vswitchctl.diagnostics.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.verification.assumptions import assumptions
+from vswitchctl.diagnostics.verification.batches import Following, together
+from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
+from vswitchctl.diagnostics.verification.expected_matrix import Implied, deciding_entity, ends_of, in_words
+from vswitchctl.diagnostics.verification.hosts import Beyond, Switches
+from vswitchctl.diagnostics.verification.isolation import Isolation
+from vswitchctl.diagnostics.verification.outside import OutsideWay, outside_view, outside_ways
+from vswitchctl.diagnostics.verification.packets import (
+    APART,
+    Sent,
+    first_packet,
+    floods,
+    incoming_packet,
+    macs,
+    outgoing_packet,
+)
+from vswitchctl.diagnostics.verification.protections import site_protections
+from vswitchctl.diagnostics.verification.sample import Sample, SampledPacket, by_bridge, chosen
+from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.errors import UserError
+from vswitchctl.model.health import ReadHealth
+from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.topology import split_end
+from vswitchctl.model.verify import (
+    DifferenceView,
+    ProofView,
+    ProtectionView,
+    VerifyProgress,
+    VerifyRequest,
+    VerifyView,
+)
+from vswitchctl.plurals import counted
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.topology.floating import possible_holders
+from vswitchctl.topology.mtu import network_mtus
+from vswitchctl.topology.routing import uplinks_of
+
+PROGRESS = 200
+"""Packets between two lines of progress."""
+
+SHOWN_UNPROVEN = 20
+
+MOST_OUTSIDE = 500
+"""Maximum number of ways out and in that are traced."""
+
+
+class _Found(NamedTuple):
+    """The result of tracing a packet.
+
+    `delivered` is true if the packet and its reply both arrive. `said` is the decision about the path in
+    `walk`. `delivered` and `said` depend only on the flows. `loss` is set if the packet is lost because of a
+    fault.
+    """
+
+    delivered: bool
+    said: Decision
+    walk: Walk
+    packet: Sent
+    loss: Loss | None = None
+
+
+class VerifyService:
+    """Thread-safe. The traced packets are never sent, but the hosts may send health probes."""
+
+    def __init__(
+        self,
+        flows: FlowService,
+        loop: Loop,
+        commands: Unixctl,
+        peers: Peers | None = None,
+        whole: Callable[[], Intent] = dict,
+        protections: Callable[[], tuple[ProtectionView, ...]] = tuple,
+        health: ReadHealth = lambda _: (),
+    ) -> None:
+        """Create the service.
+
+        `peers` is the client for other hosts' daemons. `whole` returns every topology, including topologies
+        that have no part on this host. `protections` reads the protections of this host.
+        """
+        self._flows = flows
+        self._loop = loop
+        self._commands = commands
+        self._peers = peers
+        self._whole = whole
+        self._protections = protections
+        self._health = health
+
+    def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
+        """Progress; the last one has the result. Raises NotFound, Unreachable."""
+        last, _ = self._loop.current()
+        faults = SiteFaults(self._loop.host, self._health, self._peers)
+        hosts = Hosts(
+            self._flows.names(), last.desired.cookies, self._commands, self._peers, self._whole, faults
+        )
+        stored = hosts.topology(request.topology)
+        implied = Implied(stored.topology)
+        sources, targets = ends_of(implied, request.source), ends_of(implied, request.to)
+        sample = chosen(implied, sources, targets, request.limit)
+        switches = Switches(hosts, stored, self._commands)
+        proof = _Proof(hosts, switches, stored, implied)
+        yield from proof.run(sample, sources, targets)
+        groups, cells, traffic = matrix_views(stored, implied, sources, targets)
+        site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
+        # A mirror copies packets to its output port regardless of the flows.
+        exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
+        blocked = proof.blocked.views()
+        view = VerifyView(
+            topology=stored.topology.name,
+            generation=stored.generation,
+            status=topology_view(stored, last).status.value,
+            traffic=traffic,
+            groups=groups,
+            cells=cells,
+            differences=(*expectation_views(stored, implied, set(sources), set(targets)), *proof.differences),
+            isolation=proof.isolation.views(exposed),
+            proof=proof.view(sample),
+            outside=tuple(outside_view(stored, way) for way in proof.outside),
+            protections=site.summary,
+            assumptions=(*assumptions(stored.topology, site.views), *site.unread),
+            blocked=blocked,
+            other_faults=proof.blocked.other_faults(faults.of_topology(stored.topology.name)),
+            mirror_ports=tuple(sorted(proof.mirror_ports)),
+            unresolved=tuple(sorted(proof.unresolved)),
+        )
+        yield VerifyProgress(done=proof.done, total=proof.done, result=view)
+
+
+class _Proof:
+    """One run. Every packet is traced to its end, and counts for isolation, whatever it was sent for."""
+
+    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: Implied) -> None:
+        self._hosts = hosts
+        self._switches = switches
+        self._stored = stored
+        self._implied = implied
+        self._judge = Judge(switches.names, hosts.owners)
+        self._mtus = network_mtus(stored.topology)
+        self._places: dict[str, Sender | UserError] = {}
+        self._unproven: dict[str, int] = {}
+        self._traces = 0
+        self._asked = 0
+        self._beyond = 0
+        self.done = 0
+        self.outside: list[OutsideWay] = []
+        self.differences: list[DifferenceView] = []
+        self.isolation = Isolation(stored, implied, self._judge)
+        self.blocked = BlockedPairs()
+        self.unresolved: set[str] = set()
+        self.mirror_ports: set[str] = set()
+
+    def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
+        todo = [self._counted(question.source, self._ask_pair(question)) for question in sample.questions]
+        senders = [group[0].end for group in by_bridge(self._implied, sources)]
+        todo += [self._counted(end, self._flood(end), questions=0) for end in senders]
+        todo += [
+            self._noting_stopped_hosts(_pair_of(way), self._outside(way))
+            for way in self._ways(sources, targets)
+        ]
+        self.isolation.begin(sources, targets)
+        total = len(todo)
+        yield VerifyProgress(done=0, total=total)
+        for _ in together(todo, self._many, self._refused):
+            self.done += 1
+            if self.done % PROGRESS == 0:
+                yield VerifyProgress(done=self.done, total=total)
+        self.differences.sort(key=lambda one: (one.source, one.to, one.traffic))
+
+    def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[OutsideWay]:
+        """Ways between these endpoints and outer networks, as many as are traced."""
+        found = outside_ways(self._stored.topology)
+        self.outside = [way for way in found if way.end in (targets if way.incoming else sources)]
+        if len(self.outside) > MOST_OUTSIDE:
+            reason = (
+                f"the verify command checks at most {MOST_OUTSIDE} NAT paths, inbound and outbound together"
+            )
+            self._unproven[reason] = len(self.outside) - MOST_OUTSIDE
+        return self.outside[:MOST_OUTSIDE]
+
+    def _outside(self, way: OutsideWay) -> Following[bool]:
+        """Compare a packet out or in with what the file says. Raises UserError where another host decides."""
+        topology = self._stored.topology
+        outer = topology.routers[way.router].outside or ""
+        uplinks = uplinks_of(topology, outer)
+        inner = self._place(way.end)
+        if way.incoming and len(uplinks) != 1:
+            raise UserError(
+                "several hosts share the physical LAN, so any of them might receive the packets for an "
+                "external address of the router. The hosts choose the receiver at run time"
+            )
+        if way.incoming:
+            at = find_entry(self._switches.cross(uplinks[0]), f"{topology.name}/{uplinks[0]}")
+            walk = yield from self._follow(at, None, incoming_packet(way, topology, uplinks[0], outer))
+            arrivals = walk.reached.keys() & {way.end, inner.via}
+            good = bool(arrivals)
+        else:
+            at = inner
+            walk = yield from self._follow(inner, None, outgoing_packet(way, inner))
+            ends = {end for end, one in topology.endpoints().items() if one.network == outer}
+            arrivals = walk.reached.keys() & {*uplinks, *ends}
+            good = bool(arrivals)
+        losses = Losses(self._hosts, at, walk, min(self._mtu(inner), self._mtus[outer]), ip_version=4)
+        lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
+        if lost and len(lost) == len(arrivals):
+            self.blocked.add(lost[0].fault, *_pair_of(way))
+        if not way.incoming:
+            if good and not walk.translations and len(uplinks) > 1:
+                raise UserError(
+                    "another host on the physical LAN translates the source address of these packets"
+                )
+            given = [int(IPv4Address(one.after[0])) for one in walk.translations]
+            good = good and any(address in way.addresses for address in given)
+        if not good:
+            self.differences.append(self._missing(way, walk))
+        return True
+
+    def _mtu(self, endpoint: Sender) -> int:
+        interface = endpoint.topology.interface(endpoint.end)
+        return (interface.mtu if interface else None) or self._mtus[endpoint.network]
+
+    def _noting_stopped_hosts(self, pair: tuple[str, str], following: Following[bool]) -> Following[bool]:
+        """Count a pair as blocked if its path leads to a host that is down."""
+        try:
+            return (yield from following)
+        except Beyond as error:
+            if error.fault is not None:
+                self.blocked.add(error.fault, *pair)
+            raise
+
+    def _missing(self, way: OutsideWay, walk: Walk) -> DifferenceView:
+        return DifferenceView(
+            source="outside" if way.incoming else way.end,
+            to=way.end if way.incoming else "outside",
+            traffic=way.traffic.text,
+            expected=True,
+            reason=f"the outside NAT address of the endpoint is {way.address}",
+            line=outside_view(self._stored, way).line,
+            shown_by="trace",
+            found=(
+                "the traced packet does not reach its destination, or is not translated to the expected "
+                "NAT address"
+            ),
+            decided=self._judge.hop(walk.steps[-1]) if walk.steps else None,
+        )
+
+    def view(self, sample: Sample) -> ProofView:
+        lines = [f"{counted(count, 'packet')}: {reason}" for reason, count in sorted(self._unproven.items())]
+        omitted = len(lines) - SHOWN_UNPROVEN
+        if omitted > 0:
+            lines = [
+                *lines[:SHOWN_UNPROVEN],
+                f"{omitted} more reasons are not shown; to see them, select fewer sources with --from",
+            ]
+        return ProofView(
+            asked=self._asked,
+            of=sample.of,
+            traces=self._traces,
+            beyond=self._beyond,
+            sample=sample.words,
+            unproven=tuple(lines),
+        )
+
+    def _many(self, commands: Sequence[Command]) -> list[str | UserError]:
+        self._traces += len(commands)
+        return self._switches.many(commands)
+
+    def _refused(self, error: UserError) -> None:
+        self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
+
+    def _counted(self, source: str, following: Following[bool], questions: int = 1) -> Following[bool]:
+        """Count a packet that cannot be traced on another machine: it may reach any tenant."""
+        try:
+            return (yield from following)
+        except Beyond:
+            self._beyond += questions
+            self.isolation.lose(source)
+            raise
+
+    def _place(self, end: str) -> Sender:
+        """Raises Beyond, and UserError where it is plugged into nothing now."""
+        if end not in self._places:
+            try:
+                names = self._switches.cross(split_end(end)[0])
+                self._places[end] = find_sender(names, f"{self._stored.topology.name}/{end}")
+            except UserError as error:
+                self._places[end] = error
+        sender = self._places[end]
+        if isinstance(sender, UserError):
+            raise sender
+        return sender
+
+    def _flood(self, end: str) -> Following[bool]:
+        source, beyond = self._place(end), None
+        for packet in floods(source):
+            try:
+                yield from self._follow(source, None, packet)
+            except Beyond as error:
+                beyond = error
+        if beyond is not None:
+            raise beyond
+        return True
+
+    def _ask_pair(self, question: SampledPacket) -> Following[bool]:
+        if self._implied.verdicts(question.source, question.to)[question.traffic].reaches:
+            return self._noting_stopped_hosts((question.source, question.to), self._ask(question))
+        return self._ask(question)
+
+    def _ask(self, question: SampledPacket) -> Following[bool]:
+        source, to = self._place(question.source), self._place(question.to)
+        if source.via and source.via == to.via:
+            raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
+        traffic = self._implied.traffic[question.traffic]
+        verdict = self._implied.verdicts(question.source, question.to)[question.traffic]
+        one_way = verdict.why in APART or not traffic.version
+        outcome = None
+        for mac in macs(self._implied, source, to, traffic, verdict):
+            outcome = yield from self._there_and_back(
+                source, to, first_packet(traffic, source, to, mac), one_way
+            )
+            if outcome.delivered:
+                break
+        self._asked += 1
+        if outcome is not None and outcome.delivered != verdict.reaches:
+            self.differences.append(self._difference(question, outcome))
+        elif outcome is not None and outcome.delivered and outcome.loss is not None:
+            self.blocked.add(outcome.loss.fault, question.source, question.to)
+        return True
+
+    def _there_and_back(self, source: Sender, to: Sender, packet: Sent, one_way: bool) -> Following[_Found]:
+        forth = yield from self._way(source, to, packet)
+        if not forth.delivered or one_way:
+            return forth
+        version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
+        gateway = self._implied.by_gateway(to.end, source.end, version)
+        mac = to.topology.gateway_mac(to.network) if gateway else source.mac
+        if forth.walk.translations:  # The receiver replies to the address that NAT gave to the sender.
+            packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
+            mac = answer_mac(to, packet.fields["nw_src"], source, packet)
+        reply = yield from self._way(to, source, packet.turned(to, mac), forth.walk)
+        return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
+
+    def _way(
+        self, source: Sender, to: Sender, packet: Sent, request: Walk | None = None
+    ) -> Following[_Found]:
+        walk = yield from self._follow(source, to.end, packet, request)
+        decision = self._judge.judge(
+            walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), True)
+        )
+        if decision.verdict == "elsewhere":
+            _refuse_moved(to, packet, walk)
+        # The path must carry the largest packet that both endpoints accept.
+        losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)), packet.ip_version)
+        return _Found(
+            decision.verdict == "delivered", decision, walk, packet, losses.before_end(to.via or to.end)
+        )
+
+    def _follow(
+        self, source: Sender, to: str | None, packet: Sent, request: Walk | None = None
+    ) -> Following[Walk]:
+        """Trace every branch to its end. Raise Beyond if a branch leads to a host that cannot be asked.
+
+        If the packet is a reply, `request` is the path of the packet that it replies to.
+        """
+        beyond: list[Beyond] = []
+
+        def cross(node: str) -> HostNames:
+            try:
+                return self._switches.cross(node)
+            except Beyond as error:  # other branches may reach another tenant
+                beyond.append(error)
+                return self._switches.names
+
+        remembered, translations = (of_answer(request), request.translations) if request else ({}, ())
+        walker = Walker(
+            _nothing_known, self._switches.names, packet, remembered, cross=cross, translations=translations
+        )
+        walk = yield from walker.asking(source.bridge, source.port)
+        self.unresolved.update(walk.unresolved)
+        self.mirror_ports.update(walk.mirror_ports.values())
+        if source.is_end:
+            self.isolation.note(source.end, to, packet, walk)
+        # A translated packet that has arrived does not depend on the other gateway hosts that were asked.
+        if beyond and not (walk.translations and walk.reached.keys() == {to}):
+            raise beyond[0]
+        return walk
+
+    def _difference(self, question: SampledPacket, outcome: _Found) -> DifferenceView:
+        implied = self._implied
+        source, to = implied.endpoints[question.source], implied.endpoints[question.to]
+        verdict = implied.verdicts(question.source, question.to)[question.traffic]
+        strange = self._stranger(outcome)
+        by_mirror = not outcome.delivered and outcome.walk.mirror_ports
+        sentence = outcome.said.sentence
+        decided = outcome.said.decided if strange is None else strange
+        if decided is None and outcome.walk.steps and not by_mirror:
+            decided = len(outcome.walk.steps) - 1
+        hop = None if decided is None else self._judge.hop(outcome.walk.steps[decided])
+        if strange is not None and hop is not None:
+            sentence = (
+                (
+                    "the packet is delivered by a flow that vswitchctl did not install, in table "
+                    f"{hop.table} of bridge {hop.bridge}"
+                )
+                if outcome.delivered
+                else (
+                    f"the packet is dropped by a flow that vswitchctl did not install, in table {hop.table} "
+                    f"of bridge {hop.bridge}"
+                )
+            )
+        return DifferenceView(
+            source=question.source,
+            to=question.to,
+            traffic=implied.traffic[question.traffic].text,
+            expected=verdict.reaches,
+            reason=in_words(verdict, source, to),
+            line=line_of(self._stored, deciding_entity(verdict, source, to), verdict.rule),
+            shown_by="trace",
+            found=sentence,
+            decided=hop,
+        )
+
+    def _stranger(self, outcome: _Found) -> int | None:
+        """The first foreign flow on the path."""
+        walk = outcome.walk
+        ends = [*walk.reached.values(), *walk.ends] if outcome.delivered else walk.ends
+        for end in ends:
+            for number in walk.way_to(end):
+                if walk.steps[number].priority is not None and self._judge.owner(walk.steps[number]) is None:
+                    return number
+        return None
+
+
+def _pair_of(way: OutsideWay) -> tuple[str, str]:
+    return ("outside", way.end) if way.incoming else (way.end, "outside")
+
+
+def _refuse_moved(to: Sender, packet: Sent, walk: Walk) -> None:
+    """Raise UserError where the packet's address floats, and another interface has it."""
+    address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
+    holders = possible_holders(to.topology, to.network, address) if address else ()
+    if moved := walk.reached.keys() & set(holders):
+        raise UserError(
+            f"address {address} of endpoint {to.end} is a virtual IP, and a different endpoint "
+            f"({min(moved)}) currently holds it"
+        )
+
+
+def _nothing_known(*_: str) -> str:
+    """An empty conntrack dump: every packet opens a new connection, whatever entries there are."""
+    return ""

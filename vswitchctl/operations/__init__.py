@@ -1,1 +1,0 @@
-"""Progress of applies and destroys, on one host and on all."""
