@@ -13,7 +13,7 @@ import pytest
 from anyio import CapacityLimiter
 
 from tests.support.samples.passes import Passes, outcome
-from vswitchctl.api.operations import wait_for_end
+from vswitchctl.api.routes.operations import wait_for_end
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import NotFound
 from vswitchctl.model.events import EventKind, NewEvent

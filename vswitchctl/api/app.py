@@ -10,8 +10,18 @@ from fastapi.middleware.gzip import GZipMiddleware
 from starlette.routing import BaseRoute
 
 from vswitchctl import __version__
-from vswitchctl.api import (
-    acls,
+from vswitchctl.api import problems
+from vswitchctl.api.access import WAITING_CALLS
+from vswitchctl.api.describe import TAGS, describe
+from vswitchctl.api.fan_out import Alone, Peers
+from vswitchctl.api.host import Host
+from vswitchctl.api.http.authentication import Guard, calls_of
+from vswitchctl.api.http.head import HeadAsGet
+from vswitchctl.api.http.idempotency import IdempotencyKeys
+from vswitchctl.api.http.limits import ApiLimits, BodyLimit
+from vswitchctl.api.relay import Relay
+from vswitchctl.api.routes import acl_counters as acls
+from vswitchctl.api.routes import (
     connections,
     doctor,
     events,
@@ -27,7 +37,6 @@ from vswitchctl.api import (
     objects,
     operations,
     policy,
-    problems,
     tokens,
     topologies,
     topology_text,
@@ -35,17 +44,8 @@ from vswitchctl.api import (
     verify,
     vms,
 )
-from vswitchctl.api.access import WAITING_CALLS
-from vswitchctl.api.describe import TAGS, describe
-from vswitchctl.api.events import Bells
-from vswitchctl.api.fan_out import Alone, Peers
-from vswitchctl.api.host import Host
-from vswitchctl.api.http.authentication import Guard, calls_of
-from vswitchctl.api.http.head import HeadAsGet
-from vswitchctl.api.http.idempotency import IdempotencyKeys
-from vswitchctl.api.http.limits import ApiLimits, BodyLimit
-from vswitchctl.api.metrics import ApiMetrics, CountRequests
-from vswitchctl.api.relay import Relay
+from vswitchctl.api.routes.events import Bells
+from vswitchctl.api.routes.metrics import ApiMetrics, CountRequests
 from vswitchctl.api.tenant_scope import Scopes
 from vswitchctl.page.files import Page
 from vswitchctl.pki.tokens import TokenService

@@ -12,8 +12,8 @@ from fastapi import Depends, Query, Request, Response
 from vswitchctl.api.access import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import Condition, ConditionDep, CreationDep
-from vswitchctl.api.operations import wait_for_end
 from vswitchctl.api.problems import operation_problem, problem_response
+from vswitchctl.api.routes.operations import wait_for_end
 from vswitchctl.model.api_limits import MAX_WRITE_WAIT
 from vswitchctl.model.views import OperationState, OperationView
 

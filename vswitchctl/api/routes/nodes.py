@@ -16,8 +16,8 @@ from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.outcome import ACCEPTED, ChangeDep, CreateDep
 from vswitchctl.api.planned import planned
-from vswitchctl.api.policy import SourceText
 from vswitchctl.api.roles import access
+from vswitchctl.api.routes.policy import SourceText
 from vswitchctl.errors import NotFound
 from vswitchctl.model.access import Role
 from vswitchctl.model.node_change import NodeDocument, node_document

@@ -13,9 +13,9 @@ from fastapi import Query, Request
 from vswitchctl.api.access import PREFIX, HostDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import Peers, is_of_one, located, parsed, peers_of
 from vswitchctl.api.host import Host
-from vswitchctl.api.hosts import own_views, read_others
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
+from vswitchctl.api.routes.hosts import own_views, read_others
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.doctor import hosts as host_checks

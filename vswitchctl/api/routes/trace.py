@@ -17,9 +17,9 @@ from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled, unreachable
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.operations import AS_IT_COMES
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
+from vswitchctl.api.routes.operations import AS_IT_COMES
 from vswitchctl.diagnostics.tracing.live_hosts import (
     MAX_HOSTS,
     Batches,

@@ -13,8 +13,8 @@ from starlette.types import Receive, Scope, Send
 
 from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.operations import AS_IT_COMES
 from vswitchctl.api.roles import access
+from vswitchctl.api.routes.operations import AS_IT_COMES
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.topology import Name, Topology
 from vswitchctl.model.views import View

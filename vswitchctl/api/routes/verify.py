@@ -10,8 +10,8 @@ from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.access import HostDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.operations import AS_IT_COMES
 from vswitchctl.api.problems import problem_of
+from vswitchctl.api.routes.operations import AS_IT_COMES
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.query import MOST_QUESTIONS
 from vswitchctl.model.verify import VerifyProgress, VerifyRequest, VerifyView
