@@ -12,7 +12,7 @@ from tests.support.daemon.stack import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.members import JoiningNic
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.vm_references import named_ends, vm_references
+from vswitchctl.topology.queries.vm_references import named_ends, vm_references
 
 SITE = """
 name: site

@@ -14,7 +14,7 @@ from tests.support.traffic.linux_lan import Lan
 from vswitchctl.diagnostics.verification.probe_traffic import Ask, Heard, asks, probe_traffic
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
-from vswitchctl.topology.traffic import TCP, UDP, Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import TCP, UDP, Traffic, kinds_of_traffic
 
 KINDS = (
     *(Traffic("tcp 80", version, TCP, 80, ((80, 80),)) for version in (4, 6)),

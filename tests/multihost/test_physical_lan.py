@@ -27,7 +27,7 @@ from vswitchctl.features.lan.gateway_hosts import lan_gateways
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load, load_text
 
 HOSTS = tuple(f"hv{number}" for number in range(1, 6))

@@ -14,7 +14,7 @@ from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from tests.support.simulation.forwarding import arp_request, attachments, endpoints_of, members, solicitation
 from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Bridge, Topology, Uplink
-from vswitchctl.topology.graph import pair
+from vswitchctl.topology.graph.paths import pair
 
 pytestmark = pytest.mark.default
 

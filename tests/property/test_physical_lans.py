@@ -14,8 +14,8 @@ from tests.support.simulation.flow_tables import BROADCAST, Frame
 from tests.support.simulation.physical_switch import SiteFabric
 from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Bridge, Topology, Uplink
-from vswitchctl.topology.graph import pair, segment, wires
-from vswitchctl.topology.physical_lans import is_lan
+from vswitchctl.topology.graph.paths import pair, segment, wires
+from vswitchctl.topology.graph.physical_lans import is_lan
 
 SLOW = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 

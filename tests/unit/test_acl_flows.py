@@ -35,7 +35,7 @@ from vswitchctl.pipeline.cookies import cookie, resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO
 from vswitchctl.pipeline.zones import zone_uses
-from vswitchctl.topology.source import Path, Place
+from vswitchctl.topology.loading.marked_data import Path, Place
 
 ALLOW = {"direction": "in", "action": "allow"}
 

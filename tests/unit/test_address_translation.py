@@ -19,7 +19,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import L2_LOOKUP, NAT_IN, NAT_OUT, ROUTE
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.nat import behind, outer_addresses
+from vswitchctl.topology.queries.nat import behind, outer_addresses
 
 
 def flows(table: int, text: str = POOL) -> list[str]:

@@ -19,7 +19,7 @@ from tests.support.api.served_api import DEADLINE, Served, running, served_api, 
 from vswitchctl.api.http.server import ApiServer
 from vswitchctl.cli.common.document import SENT_MAX, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError
-from vswitchctl.topology.source import MAX_BYTES
+from vswitchctl.topology.loading.marked_data import MAX_BYTES
 
 AS_NOBODY = (
     *("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"),

@@ -18,8 +18,8 @@ from vswitchctl.features.dhcp.plan import service_warnings
 from vswitchctl.model.state import Facts, ServiceSpec
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology import load_text
-from vswitchctl.topology.dhcp import host_name, service_addresses
-from vswitchctl.topology.free_addresses import NetworkAddresses
+from vswitchctl.topology.addresses.automatic import NetworkAddresses
+from vswitchctl.topology.queries.dhcp import host_name, service_addresses
 
 FILE = """
 name: site

@@ -9,10 +9,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document
-from vswitchctl.topology import edited_file
-from vswitchctl.topology.edited_file import ReadFile, read_again
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import load_text
+from vswitchctl.topology.loading import edited_file
+from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 
 FRAGMENTS = (
     "", "\n", "#", "  ", "&a ", "*a", "- ", "'", '"', "{", "}", "[", ": ", "---\n", "deny", "allow",

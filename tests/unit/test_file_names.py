@@ -9,7 +9,7 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.topology import load
-from vswitchctl.topology.entry import load_entry
+from vswitchctl.topology.loading.policy_file import load_entry
 
 YAML = "name: suffix\nnodes:\n  br1: {kind: bridge}\n"
 JSON = '{"name": "suffix", "nodes": {"br1": {"kind": "bridge"}}}'

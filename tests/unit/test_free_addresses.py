@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.free_addresses import NetworkAddresses, with_chosen_addresses
+from vswitchctl.topology.addresses.automatic import NetworkAddresses, with_chosen_addresses
 
 MAC = "52:54:00:00:00:01"
 

@@ -9,8 +9,8 @@ import networkx as nx
 import pytest
 
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph import forwarding, wires
-from vswitchctl.topology.partitions import Partitions
+from vswitchctl.topology.graph.partitions import Partitions
+from vswitchctl.topology.graph.paths import forwarding, wires
 
 
 def topology(bridges: str, links: list[Any], at: dict[str, str], linux: str = "") -> Topology:

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.topology import dump_graphml, dump_node_link, dump_yaml, load, load_text
 from vswitchctl.topology.formats.graph_import import Imported, import_graph
-from vswitchctl.topology.source import MAX_BYTES
+from vswitchctl.topology.loading.marked_data import MAX_BYTES
 
 ROOT = Path(__file__).parents[2]
 

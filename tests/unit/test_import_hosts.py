@@ -5,7 +5,7 @@ from __future__ import annotations
 from vswitchctl.model.host_device import DeviceUse
 from vswitchctl.model.topology import Lan, Topology
 from vswitchctl.topology.formats.networkx_io import dump_yaml
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.validate import validate
 from vswitchctl.vms.import_hosts import join_hosts

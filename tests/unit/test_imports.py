@@ -50,7 +50,7 @@ def test_a_module_is_loaded_when_it_is_first_asked_for_something() -> None:
         from vswitchctl.cli.common.later import import_when_used
         import_when_used("networkx")
         import networkx as nx
-        import vswitchctl.topology.node_file
+        import vswitchctl.topology.loading.node_file
         assert "networkx.classes" not in sys.modules
         graph = nx.Graph([("a", "b")])
         from networkx.readwrite import json_graph

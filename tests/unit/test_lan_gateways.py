@@ -22,7 +22,7 @@ from vswitchctl.model.state import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.reconcile.passes import Doings, Pass
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load
 from vswitchctl.topology.validate import validate
 

@@ -21,7 +21,7 @@ from vswitchctl.model.placement import placement
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.state import Facts
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.topology.current_hosts import Relocation, relocated
+from vswitchctl.topology.queries.current_hosts import Relocation, relocated
 
 MOVES = (Move("hv1", "t", "vm1", 1, "hv0", "br1"),)
 SHAPES = ("overlay", "lan", "dhcp", "nat", "guaranteed")

@@ -20,7 +20,7 @@ from vswitchctl.model.state import DesiredState, Facts, Owner, PortKey
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import beginning
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.topology.current_hosts import relocated
+from vswitchctl.topology.queries.current_hosts import relocated
 
 
 def bridge_of(*moves: tuple[str, int, str], base: str = "br1") -> str:

@@ -13,7 +13,7 @@ from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
 from vswitchctl.model.health import Health
 from vswitchctl.model.views import PlanView
 from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.topology.tenants import own
+from vswitchctl.topology.queries.tenants import own
 
 WEB1, APP1 = member(1, "web1"), member(2, "app1", portgroup="app")
 WEB1_END, APP1_END = f"web1:{WEB1.mac}", f"app1:{APP1.mac}"

@@ -11,7 +11,7 @@ from vswitchctl.model.flow import table_id
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.pipeline.tables import MTU
-from vswitchctl.topology.mtu import narrow_networks, network_mtus
+from vswitchctl.topology.graph.mtu import narrow_networks, network_mtus
 from vswitchctl.topology.validate import validate
 
 

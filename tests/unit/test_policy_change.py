@@ -21,7 +21,7 @@ from vswitchctl.model.topology import Group, Topology
 from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
-from vswitchctl.topology.entry import load_entry
+from vswitchctl.topology.loading.policy_file import load_entry
 from vswitchctl.topology.validate import LAYOUT_CHECKS, validate, validate_edit, validate_submitted
 
 

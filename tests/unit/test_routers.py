@@ -21,7 +21,7 @@ from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.tables import FLOOD
-from vswitchctl.topology.routing import default_gateways
+from vswitchctl.topology.queries.routing import default_gateways
 from vswitchctl.topology.validate import validate
 
 BOTH = {("0.0.0.0/0", "10.1.0.254"), ("::/0", "fd00:1::fe")}

@@ -17,8 +17,8 @@ from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology import TopologyBuilder, load_text
-from vswitchctl.topology.entry import load_entry
-from vswitchctl.topology.source import Place, place_in
+from vswitchctl.topology.loading.marked_data import Place, place_in
+from vswitchctl.topology.loading.policy_file import load_entry
 
 YAML = """\
 name: lines

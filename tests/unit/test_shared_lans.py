@@ -19,10 +19,10 @@ from vswitchctl.topology import (
     from_networkx,
     to_networkx,
 )
-from vswitchctl.topology.current_hosts import destinations
 from vswitchctl.topology.drawing.graphviz import to_dot
-from vswitchctl.topology.graph import forwarding
+from vswitchctl.topology.graph.paths import forwarding
 from vswitchctl.topology.load import load_text
+from vswitchctl.topology.queries.current_hosts import destinations
 from vswitchctl.topology.validate import validate
 
 

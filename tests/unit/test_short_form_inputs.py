@@ -16,10 +16,11 @@ from tests.support.api.command_line import CommandLine
 from tests.support.samples.short_files import SHORT_SITE, line_of
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology import TopologyBuilder, edited_file, load_text
-from vswitchctl.topology.draft import load_data
-from vswitchctl.topology.edited_file import ReadFile, read_again
-from vswitchctl.topology.node_file import load_node
+from vswitchctl.topology import TopologyBuilder, load_text
+from vswitchctl.topology.loading import edited_file
+from vswitchctl.topology.loading.edited_file import ReadFile, read_again
+from vswitchctl.topology.loading.node_file import load_node
+from vswitchctl.topology.loading.plain_data import load_data
 from vswitchctl.topology.schema import json_schema
 
 SITE = load_text(SHORT_SITE).require()

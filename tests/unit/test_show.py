@@ -21,7 +21,7 @@ from vswitchctl.model.health import Blockage, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.model.vm_views import NicView, VmView
-from vswitchctl.topology.address_pools import NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare
 from vswitchctl.topology.load import load_text
 
 MAC = "52:54:00:00:00:01"

@@ -27,7 +27,7 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology import load_text
-from vswitchctl.topology.free_addresses import with_chosen_addresses
+from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 
 LONG = "x" * 100_000
 TOO_MUCH_TEXT = "expand to more than 16 MiB of text, which is the limit"
@@ -238,8 +238,10 @@ def test_the_manual_lists_each_limit() -> None:
     from vswitchctl.compiler import flow_limits
     from vswitchctl.features.acl import flow_budget as budget
     from vswitchctl.model.topology import MAX_TRUNK_INTERFACES
-    from vswitchctl.topology import document, free_addresses, source
+    from vswitchctl.topology import document
+    from vswitchctl.topology.addresses import automatic as free_addresses
     from vswitchctl.topology.formats import expansion
+    from vswitchctl.topology.loading import marked_data as source
     from vswitchctl.topology.short_forms import host_bridges
 
     page = (ROOT / "docs/reference/limits.md").read_text()

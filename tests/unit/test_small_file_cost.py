@@ -23,7 +23,7 @@ from tests.support.samples.costly_files import (
 from vswitchctl.features.acl.flow_budget import acl_costs
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import load_text
-from vswitchctl.topology.free_addresses import with_chosen_addresses
+from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 
 
 def addresses(count: int, last: int, first: int = 10) -> list[str]:

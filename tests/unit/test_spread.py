@@ -9,7 +9,7 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import served_api
 from tests.support.samples.moving_vm import topology
 from vswitchctl.migration.evacuation_targets import spread
-from vswitchctl.topology.current_hosts import destinations
+from vswitchctl.topology.queries.current_hosts import destinations
 
 
 def test_guests_are_spread_over_the_hosts_that_can_take_them() -> None:

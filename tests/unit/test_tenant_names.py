@@ -8,7 +8,7 @@ from vswitchctl.api.tenant_names import own_endpoint
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.tenants import own
+from vswitchctl.topology.queries.tenants import own
 
 TOPOLOGY = load_text("""
 name: site

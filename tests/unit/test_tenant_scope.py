@@ -27,7 +27,7 @@ from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.trace import FaultView, TraceView
 from vswitchctl.model.views import BridgeView, PortView, Status
-from vswitchctl.topology.tenants import own
+from vswitchctl.topology.queries.tenants import own
 from vswitchctl.topology.validate import validate
 
 

@@ -11,7 +11,7 @@ from tests.support.paths import ROOT
 from vswitchctl.topology import load, load_text
 from vswitchctl.topology.formats.graph_source import DRAWING, ORDER
 from vswitchctl.topology.formats.yaml_source import trap
-from vswitchctl.topology.source import MAX_BYTES, MAX_DEPTH, MAX_NODES
+from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_DEPTH, MAX_NODES
 
 REFERENCE = (ROOT / "docs/reference/topology.md").read_text()
 LIMITS = (ROOT / "docs/reference/limits.md").read_text()

@@ -20,7 +20,7 @@ from vswitchctl.topology import (
     load_text,
     to_networkx,
 )
-from vswitchctl.topology.source import MAX_BYTES
+from vswitchctl.topology.loading.marked_data import MAX_BYTES
 
 WEB = """\
 name: web

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.traffic import SOURCE_PORT, kinds_of_traffic, source_ports
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, kinds_of_traffic, source_ports
 
 
 def texts(*topologies: Topology) -> list[str]:

@@ -21,8 +21,8 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.topology import dump_graphml, dump_json, dump_yaml
-from vswitchctl.topology.current_hosts import relocated
 from vswitchctl.topology.load import load_text
+from vswitchctl.topology.queries.current_hosts import relocated
 from vswitchctl.topology.validate import validate
 
 NIC = "52:54:00:aa:00:09"

@@ -17,14 +17,14 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member, node_name
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Doings, Pass, outcomes
-from vswitchctl.topology.free_addresses import NetworkAddresses
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.addresses.automatic import NetworkAddresses
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import MemberNodes, with_members
-from vswitchctl.topology.nat import behind
 from vswitchctl.topology.notes import policy_notes
-from vswitchctl.topology.tenants import own
-from vswitchctl.topology.vm_references import vm_references
+from vswitchctl.topology.queries.nat import behind
+from vswitchctl.topology.queries.tenants import own
+from vswitchctl.topology.queries.vm_references import vm_references
 
 FLOATING, NAT = "198.51.100.11", "198.51.100.10"
 SITE = """

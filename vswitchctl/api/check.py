@@ -21,10 +21,10 @@ from vswitchctl.model.noun_views import AclCostView, DocumentFindingView, Draft,
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.document import Finding
-from vswitchctl.topology.draft import load_data
+from vswitchctl.topology.loading.marked_data import Path, Place, place_in, place_of_source
+from vswitchctl.topology.loading.plain_data import load_data
 from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.sharing import shares_layout
-from vswitchctl.topology.source import Path, Place, place_in, place_of_source
 from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
 from vswitchctl.topology.validate import changed_policy, new_dhcp_errors, validate_edit
 

@@ -20,9 +20,9 @@ from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.topology_views import TopologyDocument
 from vswitchctl.topology.document import Finding
-from vswitchctl.topology.edited_file import ReadFile, read_again
+from vswitchctl.topology.loading.edited_file import ReadFile, read_again
+from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
 from vswitchctl.topology.sharing import sharing
-from vswitchctl.topology.source import Place, Source, Unreadable, decode
 
 YAML: Final = "application/yaml"
 """RFC 9512."""

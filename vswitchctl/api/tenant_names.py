@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.topology.tenants import Own
-from vswitchctl.topology.vm_references import named_ends
+from vswitchctl.topology.queries.tenants import Own
+from vswitchctl.topology.queries.vm_references import named_ends
 
 
 def has_entity(known: dict[str, Own], text: str, kinds: tuple[str, ...]) -> bool:

@@ -32,7 +32,7 @@ from vswitchctl.model.topology_views import TopologyDetail
 from vswitchctl.model.trace import FaultView, TraceRequest, TraceView, Way
 from vswitchctl.model.views import AclLogLine, FlowView, TenantView, TopologyView, View
 from vswitchctl.model.vm_views import VmView
-from vswitchctl.topology.tenants import Own, own
+from vswitchctl.topology.queries.tenants import Own, own
 
 HIDDEN_FAULT = FaultView(
     reason="there is a fault in the network infrastructure that the tenants share",

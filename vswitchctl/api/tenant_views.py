@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from vswitchctl.model.noun_views import RouterView
 from vswitchctl.model.object_views import AddressView, InterfaceView, NatView, NodeView, RouteView
-from vswitchctl.topology.tenants import Own
+from vswitchctl.topology.queries.tenants import Own
 
 
 def own_node(view: NodeView, own: Own) -> NodeView:

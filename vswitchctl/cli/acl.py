@@ -109,7 +109,7 @@ def put(
     json: JsonOption = False,
 ) -> None:
     import_when_used("networkx")
-    from vswitchctl.topology.entry import load_entry
+    from vswitchctl.topology.loading.policy_file import load_entry
 
     change = load_entry(file, _section(ctx), name)
     with context.client(ctx) as client:

@@ -96,7 +96,7 @@ def put(
     node. The 'plan' command lists the nodes that stay in the topology because you added them with 'node set'.
     """
     import_when_used("networkx")
-    from vswitchctl.topology.node_file import load_node
+    from vswitchctl.topology.loading.node_file import load_node
 
     def stored_tenants() -> list[str]:
         with context.client(ctx) as client:

@@ -60,7 +60,7 @@ def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding,
     """Return the flow counts of the ACLs, and an error for each limit on flows that is exceeded."""
     from vswitchctl.compiler.flow_limits import limit_errors
     from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
-    from vswitchctl.topology.source import place_in
+    from vswitchctl.topology.loading.marked_data import place_in
 
     topology = document.topology
     if topology is None:

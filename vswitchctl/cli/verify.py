@@ -136,7 +136,7 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
     from vswitchctl.cli.verify_probe import probe_differences
     from vswitchctl.diagnostics.verification.expected_matrix import Implied, ends_of
-    from vswitchctl.topology.vm_references import parse_reference
+    from vswitchctl.topology.queries.vm_references import parse_reference
 
     topology = client.topology(view.topology).document
     implied = Implied(topology)

@@ -14,7 +14,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.topology import Namespace, Topology, split_end
 from vswitchctl.model.verify import DifferenceView, ProbeView
-from vswitchctl.topology.traffic import ICMP, ICMPV6, Traffic
+from vswitchctl.topology.queries.traffic_classes import ICMP, ICMPV6, Traffic
 
 if TYPE_CHECKING:
     from vswitchctl.diagnostics.verification.reachability import Observations, Pair

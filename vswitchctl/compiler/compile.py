@@ -48,7 +48,7 @@ from vswitchctl.model.state import (
 from vswitchctl.model.switch import AclSet, Coverage, PortAcl, Switch, TunnelGuard
 from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App, MeterApp
-from vswitchctl.topology.graph import pair, wires
+from vswitchctl.topology.graph.paths import pair, wires
 from vswitchctl.topology.halves import Halves
 
 State = TypeVar("State", NetlinkState, OvsState)

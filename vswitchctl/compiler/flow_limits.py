@@ -16,9 +16,9 @@ from vswitchctl.model.nat import Forward
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Bridge, Topology, split_end
 from vswitchctl.topology.document import Finding
-from vswitchctl.topology.graph import wires
-from vswitchctl.topology.routing import networks_of
-from vswitchctl.topology.source import Path, path_text, place_in, place_of_source
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.loading.marked_data import Path, path_text, place_in, place_of_source
+from vswitchctl.topology.queries.routing import networks_of
 
 MAX_FORWARD_FLOWS = 30_000
 """Maximum number of flows that all port forwards of one topology may need on one host."""

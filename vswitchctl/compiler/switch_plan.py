@@ -32,9 +32,9 @@ from vswitchctl.model.switch import (
     VlanResponder,
 )
 from vswitchctl.model.topology import LinuxBridge, Overlay, Topology, Uplink
-from vswitchctl.topology.failures import Failed
-from vswitchctl.topology.graph import Forwarding, forwarding, wires
-from vswitchctl.topology.mtu import narrow_networks
+from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.mtu import narrow_networks
+from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
 
 UNKNOWN = Coverage(covers_in=True, covers_out=True, rejects_in=True, rejects_out=True)
 """Coverage of a set before its rules are compiled."""

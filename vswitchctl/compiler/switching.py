@@ -35,7 +35,7 @@ from vswitchctl.model.switch import (
     VlanHandover,
 )
 from vswitchctl.model.topology import LinuxBridge, Topology
-from vswitchctl.topology.graph import Forwarding, Neighbour
+from vswitchctl.topology.graph.paths import Forwarding, Neighbour
 
 
 def unnumbered(wiring: Wiring, facts: Facts) -> Iterator[PortKey]:

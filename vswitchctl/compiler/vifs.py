@@ -19,7 +19,7 @@ from vswitchctl.model.domains import (
 from vswitchctl.model.members import is_ours, libvirt_name
 from vswitchctl.model.state import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Interface, Topology
-from vswitchctl.topology.vm_references import JoinedInterface
+from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 PLUGGABLE = ("ethernet", "bridge", "network")
 """Types of <interface> that have a TAP device on this host."""

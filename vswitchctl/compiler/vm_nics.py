@@ -9,7 +9,7 @@ from vswitchctl.model.domains import Domain, DomainInterface, LibvirtNetwork, Ob
 from vswitchctl.model.members import is_ours
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.model.vlan_interfaces import nic_of
-from vswitchctl.topology.mtu import network_mtus
+from vswitchctl.topology.graph.mtu import network_mtus
 
 
 class VmNic(NamedTuple):

@@ -63,10 +63,10 @@ from vswitchctl.model.topology import (
     split_end,
 )
 from vswitchctl.model.vlan_interfaces import carrier_of, tag_of
-from vswitchctl.topology.current_hosts import expected
-from vswitchctl.topology.dhcp import service_addresses
-from vswitchctl.topology.mtu import longest, network_mtus, too_long
-from vswitchctl.topology.routing import default_gateways, lone_gateways
+from vswitchctl.topology.graph.mtu import longest, network_mtus, too_long
+from vswitchctl.topology.queries.current_hosts import expected
+from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.queries.routing import default_gateways, lone_gateways
 
 HOST_END = "{} host"
 """What the port leads to that the host uses in place of an uplink: a name that no node has."""

@@ -37,7 +37,7 @@ from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.members import JoiningNic, Member
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.topology import Vm
-from vswitchctl.topology.free_addresses import NetworkAddresses, Taken
+from vswitchctl.topology.addresses.automatic import NetworkAddresses, Taken
 from vswitchctl.topology.members import LAST_ZONE, addresses
 
 LOG = logging.getLogger(__name__)

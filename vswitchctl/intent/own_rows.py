@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE
 from vswitchctl.model.members import Member
 from vswitchctl.model.moves import Arrival, Move
-from vswitchctl.topology.failures import Failed
+from vswitchctl.topology.graph.failed_tunnels import Failed
 
 
 class Handed(NamedTuple):

@@ -22,9 +22,9 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member, RefusedClaim
 from vswitchctl.model.moves import Move
-from vswitchctl.topology.current_hosts import Relocation
-from vswitchctl.topology.failures import NONE_FAILED, Failed
+from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, Failed
 from vswitchctl.topology.members import MemberNodes
+from vswitchctl.topology.queries.current_hosts import Relocation
 
 Touched = Mapping[UUID, set[str] | None]
 """Changed rows with the changed columns; None for a row added or deleted."""

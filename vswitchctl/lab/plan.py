@@ -13,7 +13,7 @@ import networkx as nx
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Host, Topology, Uplink
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 
 PhysicalSwitch = tuple[tuple[str, str], ...]
 """(host, device) of each port."""

@@ -17,7 +17,7 @@ from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.placement import layout_parts, placement
 from vswitchctl.model.state import OvsPortSpec, PortKey
 from vswitchctl.model.topology import Topology, Vm
-from vswitchctl.topology.current_hosts import bases
+from vswitchctl.topology.queries.current_hosts import bases
 
 Report = TypeVar("Report", Move, Arrival)
 

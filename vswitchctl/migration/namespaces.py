@@ -14,7 +14,7 @@ from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.placement import placement
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Namespace, Topology, link_name, links_of
-from vswitchctl.topology.current_hosts import bases, whereabouts
+from vswitchctl.topology.queries.current_hosts import bases, whereabouts
 
 
 def namespaces(

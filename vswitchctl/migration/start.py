@@ -30,8 +30,8 @@ from vswitchctl.model.vm_views import (
     MigrationRequest,
     MigrationWay,
 )
-from vswitchctl.topology.current_hosts import destinations
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.queries.current_hosts import destinations
 
 REMEDY = (
     "on the destination host, run 'systemctl stop libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket "

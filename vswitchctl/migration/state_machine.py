@@ -20,7 +20,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from vswitchctl.model.moves import Arrival, Move
-from vswitchctl.topology.current_hosts import whereabouts
+from vswitchctl.topology.queries.current_hosts import whereabouts
 
 
 class GuestState(Enum):

@@ -12,9 +12,9 @@ from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.intent import PolicyChange
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import EndpointNode, Group, Node, Topology
-from vswitchctl.topology.dhcp import dhcp_settings
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.vm_references import named_endpoints, parse_reference
+from vswitchctl.topology.queries.dhcp import dhcp_settings
+from vswitchctl.topology.queries.vm_references import named_endpoints, parse_reference
 
 Release = tuple[int, ...]
 ReadHosts = Callable[[], Mapping[str, StoredHost]]

@@ -49,10 +49,10 @@ from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import lost_members, machine_warnings, refuse_lost_protection
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.rehearsal import refuse_flows
-from vswitchctl.topology.current_hosts import relocated
-from vswitchctl.topology.free_addresses import changed_addresses, with_chosen_addresses
+from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.members import addresses, with_members
+from vswitchctl.topology.queries.current_hosts import relocated
 from vswitchctl.topology.sharing import sharing
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
 

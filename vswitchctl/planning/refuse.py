@@ -17,7 +17,7 @@ from vswitchctl.model.meter import meter_id
 from vswitchctl.model.placement import is_here
 from vswitchctl.model.state import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
-from vswitchctl.topology.mtu import long_packets
+from vswitchctl.topology.graph.mtu import long_packets
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted
 

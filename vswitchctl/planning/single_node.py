@@ -8,13 +8,13 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.node_change import NodeChange, NodeDocument, entities_at
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.document import Finding, in_order
-from vswitchctl.topology.free_addresses import with_chosen_addresses
+from vswitchctl.topology.loading.marked_data import entity_of, path_text, place_in
 from vswitchctl.topology.members import addresses
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.routing import networks_of
+from vswitchctl.topology.queries.routing import networks_of
 from vswitchctl.topology.single_node import change_issues, change_of
-from vswitchctl.topology.source import entity_of, path_text, place_in
 
 
 def node_change(

@@ -23,7 +23,7 @@ from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.plurals import counted
 from vswitchctl.topology.checks.subject import Placed
-from vswitchctl.topology.source import Path, Place, entity_of, place_in
+from vswitchctl.topology.loading.marked_data import Path, Place, entity_of, place_in
 from vswitchctl.topology.validate import validate_change
 
 

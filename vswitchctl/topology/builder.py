@@ -8,8 +8,8 @@ from typing import Any, Self
 
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Document
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, mark, shown
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, Source, mark, shown
 from vswitchctl.topology.validate import assemble
 
 

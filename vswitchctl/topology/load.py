@@ -17,7 +17,7 @@ from vswitchctl.topology.formats.node_link import is_node_link, node_link_data
 from vswitchctl.topology.formats.python_source import run_file
 from vswitchctl.topology.formats.xml_text import decode_xml
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.source import MAX_BYTES, Place, Source, Unreadable, decode
+from vswitchctl.topology.loading.marked_data import MAX_BYTES, Place, Source, Unreadable, decode
 from vswitchctl.topology.validate import assemble
 
 Format = Literal["yaml", "json", "graphml"]

@@ -33,10 +33,10 @@ from vswitchctl.model.topology import (
     with_trunk,
 )
 from vswitchctl.model.vlan_interfaces import unlinked
-from vswitchctl.topology.free_addresses import Taken
+from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.reserved_macs import ReservedMacs
-from vswitchctl.topology.vm_references import JoinedInterface, claimants
+from vswitchctl.topology.queries.reserved_macs import ReservedMacs
+from vswitchctl.topology.queries.vm_references import JoinedInterface, claimants
 
 OTHER_TENANT: Final = "another tenant already uses the NIC's MAC address; give the NIC another MAC address"
 """Why a NIC is refused. It does not say which tenant: the owner of the network may read it."""

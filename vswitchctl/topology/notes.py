@@ -13,7 +13,7 @@ from typing import Final
 from vswitchctl.features.acl.hidden_rules import HiddenRule, RuleId, SearchLimitReached, hidden_rules
 from vswitchctl.model.topology import Interface, PortGroup, Topology
 from vswitchctl.topology.document import MAX_FINDINGS, Document, Finding, in_order
-from vswitchctl.topology.source import Path, path_text, place_in, place_of_source
+from vswitchctl.topology.loading.marked_data import Path, path_text, place_in, place_of_source
 
 MAX_NAMED_RULES: Final = 4
 """A note names at most this number of the rules that hide a rule."""

@@ -15,7 +15,7 @@ from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.limits import DSCP
 from vswitchctl.model.policy import PROTOCOLS
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.shape import EXTENSION
+from vswitchctl.topology.loading.model_validation import EXTENSION
 from vswitchctl.topology.short_forms.schema import add_short_forms
 
 DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"

@@ -23,11 +23,11 @@ from vswitchctl.model.topology import (
     split_end,
 )
 from vswitchctl.model.vlan_interfaces import base_of, tag_of
-from vswitchctl.topology.address_pools import bare
+from vswitchctl.topology.addresses.pools import bare
 from vswitchctl.topology.checks.automatic_addresses import taken_over
 from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.source import Path
 from vswitchctl.topology.validate import issues
 
 

@@ -21,6 +21,7 @@ from vswitchctl.features.qos import checks as qos
 from vswitchctl.features.routing import checks as routers
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import Router, Topology, link_name, split_end
+from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.checks import (
     addresses,
     automatic_addresses,
@@ -36,13 +37,12 @@ from vswitchctl.topology.checks import (
 from vswitchctl.topology.checks import names as check_names
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
-from vswitchctl.topology.free_addresses import NoAddressLeft, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
-from vswitchctl.topology.placing import Placing
-from vswitchctl.topology.shape import check_shape
+from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
+from vswitchctl.topology.loading.model_validation import check_shape
+from vswitchctl.topology.loading.source_lines import Placing
 from vswitchctl.topology.sharing import LAYOUT, shares_layout
 from vswitchctl.topology.short_forms import expand
-from vswitchctl.topology.source import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 
 

@@ -38,7 +38,7 @@ from vswitchctl.model.vlan_interfaces import nic_of
 from vswitchctl.model.vm_views import LibvirtNetworkView, NicRequest, NicView, VmView
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.mtu import network_mtus
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.vms.import_lans import with_lans
 from vswitchctl.vms.import_topology import discover
 

@@ -31,8 +31,8 @@ from vswitchctl.model.state import DesiredState, Facts
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Vm, split_end
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.tables import PUNT
-from vswitchctl.topology.failures import Failed
-from vswitchctl.topology.graph import pair
+from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.paths import pair
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 CLONE, OUTPUT_TRUNC, CHECK_PKT_LARGER = 42, 39, 49

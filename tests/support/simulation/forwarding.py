@@ -9,7 +9,7 @@ import networkx as nx
 
 from tests.support.simulation.flow_tables import BROADCAST, Frame
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph import segment, wires
+from vswitchctl.topology.graph.paths import segment, wires
 
 
 def attachments(topology: Topology, network: str) -> Mapping[str, str]:

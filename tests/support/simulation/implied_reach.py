@@ -9,7 +9,7 @@ from tests.support.simulation.routing import read
 from vswitchctl.diagnostics.verification.reachability import first_addresses
 from vswitchctl.model.state import NetlinkState
 from vswitchctl.model.topology import Topology, Vm, split_end
-from vswitchctl.topology.traffic import SOURCE_PORT, Traffic
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, Traffic
 
 
 def is_near(via: str | None, ips: tuple[str, ...]) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
-from vswitchctl.topology.current_hosts import whereabouts
+from vswitchctl.topology.queries.current_hosts import whereabouts
 
 HOSTS = ("hv1", "hv2", "hv3")
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from tests.support.simulation.flow_tables import BROADCAST, LIMIT, Fabric, Frame, Loop
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, split_end
-from vswitchctl.topology.failures import Failed
-from vswitchctl.topology.graph import pair, wires
+from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.paths import pair, wires
 
 
 class SiteFabric(Fabric):

@@ -17,8 +17,8 @@ import networkx as nx
 
 from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
 from vswitchctl.model.topology import Namespace, Topology, Vm, split_end
-from vswitchctl.topology.graph import Wires, segment, wires
-from vswitchctl.topology.routing import default_gateways, is_routed, router_of
+from vswitchctl.topology.graph.paths import Wires, segment, wires
+from vswitchctl.topology.queries.routing import default_gateways, is_routed, router_of
 
 Answer = tuple[str, str, Family]
 """Asking endpoint, the one that answered, IP version."""

@@ -82,7 +82,7 @@ def name_in_file(file: Path) -> str:
     """Return the name of the topology in a file. A YAML or JSON file may have errors in its other keys."""
     from vswitchctl.cli.common.document import load_file
     from vswitchctl.topology.load import FORMATS, load_text, place_of_file, read_text
-    from vswitchctl.topology.source import Source
+    from vswitchctl.topology.loading.marked_data import Source
 
     source = Source(place_of_file(file))
     if file.suffix.lower() == ".py" or file.is_dir():

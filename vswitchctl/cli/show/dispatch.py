@@ -97,7 +97,7 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
     """Return the rows whose address or range contains the IP address, however that is spelled."""
     if not _is_address(text):
         return []
-    from vswitchctl.topology.address_spans import Span
+    from vswitchctl.topology.addresses.ranges import Span
 
     span = Span.of(text)
     return [view for view in views if getattr(view, "address", "") and Span.of(view.address).covers(span)]

@@ -11,7 +11,7 @@ from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.placement import local_part
 from vswitchctl.model.topology import LinuxBridge, Topology, Vm
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 
 _finding = partial(FindingView, area="libvirt", level="warning")
 

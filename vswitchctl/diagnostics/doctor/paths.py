@@ -14,8 +14,8 @@ from vswitchctl.model.host_facts import Device, HostFacts
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
-from vswitchctl.topology.graph import forwarding, pair, wires
-from vswitchctl.topology.mtu import long_packets
+from vswitchctl.topology.graph.mtu import long_packets
+from vswitchctl.topology.graph.paths import forwarding, pair, wires
 
 _finding = partial(FindingView, area="paths")
 

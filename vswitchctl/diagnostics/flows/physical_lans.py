@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Uplink
-from vswitchctl.topology.graph import Forwarding, forwarding, wires
-from vswitchctl.topology.nat import sharing_routers
+from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
+from vswitchctl.topology.queries.nat import sharing_routers
 
 
 class LanPaths:

@@ -15,12 +15,12 @@ from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.object_views import AddressView, HolderKind, SubnetView
 from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end
-from vswitchctl.topology.address_pools import NamedAddresses, NetworkPools, bare
-from vswitchctl.topology.address_spans import Span, SpanSet, without
-from vswitchctl.topology.dhcp import service_addresses
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.addresses.ranges import Span, SpanSet, without
+from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.members import effective
-from vswitchctl.topology.routing import router_of
-from vswitchctl.topology.subnet_index import index_subnets
+from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.queries.routing import router_of
 
 
 class _Holding(NamedTuple):

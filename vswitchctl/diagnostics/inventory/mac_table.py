@@ -17,7 +17,7 @@ from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
-from vswitchctl.topology.graph import Wires, wires
+from vswitchctl.topology.graph.paths import Wires, wires
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
 """Those that switches fill with what `macs`, `doctor` and events report: read in one."""

@@ -11,8 +11,8 @@ from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.model.topology_views import TopologyDetail
 from vswitchctl.model.views import EntityStatus, Status
-from vswitchctl.topology.physical_lans import lans_of, networks_of
-from vswitchctl.topology.routing import router_of
+from vswitchctl.topology.graph.physical_lans import lans_of, networks_of
+from vswitchctl.topology.queries.routing import router_of
 
 MAX_NAMED_VLANS = 3
 """The name of an undeclared LAN lists at most this many VLAN tags."""

@@ -11,8 +11,8 @@ from vswitchctl.model.noun_views import GenerationView, GroupView, NetworkView, 
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.model.views import Status
-from vswitchctl.topology.dhcp import domain_of
-from vswitchctl.topology.vm_references import tenant_of
+from vswitchctl.topology.queries.dhcp import domain_of
+from vswitchctl.topology.queries.vm_references import tenant_of
 
 StatusOf = Callable[[Iterable[Owner]], tuple[Status, str]]
 """The worst status of some entities, with its reason."""

@@ -14,9 +14,9 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.placement import placement
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
-from vswitchctl.topology.floating import floating_last
-from vswitchctl.topology.graph import forwarding, pair
+from vswitchctl.topology.graph.paths import forwarding, pair
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.queries.virtual_ips import floating_last
 
 
 @dataclass(frozen=True)

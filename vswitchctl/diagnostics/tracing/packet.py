@@ -12,9 +12,9 @@ from vswitchctl.features.dhcp.trace import addresses_of_service
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
-from vswitchctl.topology.floating import possible_holders
-from vswitchctl.topology.nat import outer_owner, sharing_routers
-from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
+from vswitchctl.topology.queries.nat import outer_owner, sharing_routers
+from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 UNKNOWN_TYPE = "0x88b5"
 """An Ethernet type for experiments, IEEE 802: no flow matches it."""

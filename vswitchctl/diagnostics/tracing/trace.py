@@ -44,10 +44,10 @@ from vswitchctl.model.trace import Stage, TraceRequest, TraceView, Way
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.loop import Loop
-from vswitchctl.topology.floating import possible_holders
-from vswitchctl.topology.mtu import network_mtus
-from vswitchctl.topology.nat import behind
-from vswitchctl.topology.routing import router_of
+from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.queries.nat import behind
+from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 
 class TraceService:

@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_WORDS
 from vswitchctl.pipeline.tables import OUTER_LEARNED
-from vswitchctl.topology.floating import possible_holders
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 
 def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:

@@ -44,7 +44,7 @@ from vswitchctl.pipeline.tables import (
 )
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.pipeline.words import Names, action_words, match_words, table_word
-from vswitchctl.topology.routing import router_of
+from vswitchctl.topology.queries.routing import router_of
 
 ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
 CT_TABLES = frozenset({CT_FROM.id, CT_TO.id})

@@ -6,7 +6,7 @@ from vswitchctl.errors import NotFound
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.vm_references import named_ends
+from vswitchctl.topology.queries.vm_references import named_ends
 
 
 def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:

@@ -23,10 +23,10 @@ from vswitchctl.model.topology import (
     Vm,
     split_end,
 )
-from vswitchctl.topology.acl_verdicts import BITS, parsed
-from vswitchctl.topology.floating import floating_last
-from vswitchctl.topology.graph import Wires, segment, wires
-from vswitchctl.topology.routing import default_gateways, routed_subnets, router_of
+from vswitchctl.topology.graph.paths import Wires, segment, wires
+from vswitchctl.topology.queries.acl_verdicts import BITS, parsed
+from vswitchctl.topology.queries.routing import default_gateways, routed_subnets, router_of
+from vswitchctl.topology.queries.virtual_ips import floating_last
 
 Address = tuple[int, int]
 """IP version and number."""

@@ -26,11 +26,11 @@ from vswitchctl.diagnostics.verification.endpoints import (
 from vswitchctl.diagnostics.verification.outside import known_outside
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.acl_verdicts import BITS, Prefixes, Ruling, Rulings
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.routing import outer_routes
-from vswitchctl.topology.traffic import SOURCE_PORT, UDP, Traffic, kinds_of_traffic
-from vswitchctl.topology.vm_references import named_ends, parse_reference
+from vswitchctl.topology.queries.acl_verdicts import BITS, Prefixes, Ruling, Rulings
+from vswitchctl.topology.queries.routing import outer_routes
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
 
 DHCP = {4: (67, 68), 6: (547, 546)}
 """IP version -> ports of servers and of clients: port security drops rogue DHCP servers' packets."""

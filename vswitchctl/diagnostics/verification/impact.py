@@ -15,7 +15,7 @@ from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
-from vswitchctl.topology.traffic import Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import Traffic, kinds_of_traffic
 
 
 class Reason(NamedTuple):

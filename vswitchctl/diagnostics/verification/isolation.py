@@ -15,7 +15,7 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
-from vswitchctl.topology.routing import networks_of
+from vswitchctl.topology.queries.routing import networks_of
 
 TenantPair = tuple[str, str]
 

@@ -10,10 +10,10 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE, Forward, Range, pool_range
 from vswitchctl.model.topology import Interface, Router, Topology
 from vswitchctl.model.views import OutsideView
-from vswitchctl.topology.acl_verdicts import Rulings
-from vswitchctl.topology.nat import floating_target, forward_address, inner_address, target
-from vswitchctl.topology.routing import is_routed
-from vswitchctl.topology.traffic import ICMP, NUMBERS, Traffic
+from vswitchctl.topology.queries.acl_verdicts import Rulings
+from vswitchctl.topology.queries.nat import floating_target, forward_address, inner_address, target
+from vswitchctl.topology.queries.routing import is_routed
+from vswitchctl.topology.queries.traffic_classes import ICMP, NUMBERS, Traffic
 
 Views = tuple[OutsideView, ...]
 

@@ -12,8 +12,17 @@ from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict
 from vswitchctl.diagnostics.verification.outside import OutsideWay
 from vswitchctl.model.nat import place_in_list
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.nat import target
-from vswitchctl.topology.traffic import ECHO, ICMP, ICMPV6, SCTP, SOURCE_PORT, TCP, UDP, Traffic
+from vswitchctl.topology.queries.nat import target
+from vswitchctl.topology.queries.traffic_classes import (
+    ECHO,
+    ICMP,
+    ICMPV6,
+    SCTP,
+    SOURCE_PORT,
+    TCP,
+    UDP,
+    Traffic,
+)
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 STRANGER = "0a:00:00:00:00:01"

@@ -25,7 +25,16 @@ from vswitchctl.diagnostics.verification.reachability import Family, first_addre
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import Interface, Namespace, Topology, split_end
-from vswitchctl.topology.traffic import ECHO, ECHO_REPLY, ICMP, ICMPV6, TCP, UDP, Traffic, source_ports
+from vswitchctl.topology.queries.traffic_classes import (
+    ECHO,
+    ECHO_REPLY,
+    ICMP,
+    ICMPV6,
+    TCP,
+    UDP,
+    Traffic,
+    source_ports,
+)
 
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """linux/in.h, linux/in6.h: bind to an address that is not usable yet, as IPv6's are for some seconds."""

@@ -53,9 +53,9 @@ from vswitchctl.model.verify import (
 )
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.loop import Loop
-from vswitchctl.topology.floating import possible_holders
-from vswitchctl.topology.mtu import network_mtus
-from vswitchctl.topology.routing import uplinks_of
+from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.queries.routing import uplinks_of
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PROGRESS = 200
 """Packets between two lines of progress."""

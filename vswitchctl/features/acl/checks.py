@@ -24,8 +24,8 @@ from vswitchctl.topology.checks.vm_references import (
     stray_port,
     unknown_endpoint,
 )
-from vswitchctl.topology.source import Path
-from vswitchctl.topology.vm_references import parse_reference, peer_ends, peer_members, tenant_of
+from vswitchctl.topology.loading.marked_data import Path
+from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members, tenant_of
 
 SECTIONS = ("groups", "acls")
 """The sections of a topology that nothing else of it depends on."""

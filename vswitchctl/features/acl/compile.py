@@ -15,7 +15,7 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
 from vswitchctl.model.topology import EndpointNode, Group, Topology
 from vswitchctl.pipeline import fields as f
-from vswitchctl.topology.vm_references import peer_ends
+from vswitchctl.topology.queries.vm_references import peer_ends
 
 Names = tuple[str, ...]
 

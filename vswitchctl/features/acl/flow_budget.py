@@ -11,7 +11,7 @@ from vswitchctl.model.policy import Peer
 from vswitchctl.model.switch import AclRule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding
-from vswitchctl.topology.source import Path, Place, path_text
+from vswitchctl.topology.loading.marked_data import Path, Place, path_text
 
 MOST_FLOWS = 10_000
 """Maximum flows of an ACL on a bridge: replacing all of them still fits one atomic bundle (20,000)."""

@@ -15,9 +15,9 @@ from typing import Final
 
 from vswitchctl.model.policy import Peer, Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.acl_verdicts import BITS, parsed
-from vswitchctl.topology.traffic import NUMBERS, spans
-from vswitchctl.topology.vm_references import parse_reference, peer_members
+from vswitchctl.topology.queries.acl_verdicts import BITS, parsed
+from vswitchctl.topology.queries.traffic_classes import NUMBERS, spans
+from vswitchctl.topology.queries.vm_references import parse_reference, peer_members
 
 Ranges = tuple[tuple[int, int], ...]
 """Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""

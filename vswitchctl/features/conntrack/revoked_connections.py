@@ -27,9 +27,9 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
-from vswitchctl.topology.acl_verdicts import Acls, Rulings, parsed
-from vswitchctl.topology.traffic import Traffic
-from vswitchctl.topology.vm_references import parse_reference, peer_ends, peer_members
+from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parsed
+from vswitchctl.topology.queries.traffic_classes import Traffic
+from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)

@@ -15,8 +15,8 @@ from vswitchctl.model.connection_views import ConnectionQuery
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import split_end
-from vswitchctl.topology.nat import lone_addresses
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.queries.nat import lone_addresses
 
 
 @dataclass(frozen=True)

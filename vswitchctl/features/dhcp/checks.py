@@ -7,8 +7,8 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.model.topology import Uplink
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.dhcp import service_addresses
-from vswitchctl.topology.routing import AnyAddress, router_of
+from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.queries.routing import AnyAddress, router_of
 
 
 def services(subject: Subject) -> Iterator[Issue]:

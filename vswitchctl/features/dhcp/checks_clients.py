@@ -8,17 +8,17 @@ from functools import cache
 from ipaddress import IPv4Address
 from typing import Final
 
-from vswitchctl.topology.address_spans import Span, SpanSet
+from vswitchctl.topology.addresses.ranges import Span, SpanSet
+from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.automatic_addresses import physical_networks
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.dhcp import (
+from vswitchctl.topology.queries.dhcp import (
     MAX_IPV6_LEASES,
     dhcp_settings,
     has_default_route,
     host_name,
 )
-from vswitchctl.topology.routing import router_of
-from vswitchctl.topology.subnet_index import index_subnets
+from vswitchctl.topology.queries.routing import router_of
 
 _ON_LINK: Final = str(IPv4Address(0))
 """This next hop means that the destination is on the client's own link (RFC 3442)."""

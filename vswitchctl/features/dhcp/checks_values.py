@@ -15,8 +15,11 @@ from vswitchctl.features.dhcp.reply_options import NetworkReplies, declared_opti
 from vswitchctl.model.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.lease_time import lease_seconds, parse_seconds
 from vswitchctl.model.topology import Network, Topology
+from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.dhcp import (
+from vswitchctl.topology.document import MAX_FINDINGS
+from vswitchctl.topology.loading.marked_data import Path
+from vswitchctl.topology.queries.dhcp import (
     MAX_LABEL_LENGTH,
     MIN_IPV6_PREFIX,
     dhcp_settings,
@@ -24,9 +27,6 @@ from vswitchctl.topology.dhcp import (
     lease_time_of,
     service_addresses,
 )
-from vswitchctl.topology.document import MAX_FINDINGS
-from vswitchctl.topology.source import Path
-from vswitchctl.topology.subnet_index import index_subnets
 
 _HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
 """The characters that fit into the header fields `file` and `sname` (RFC 2131 section 2)."""

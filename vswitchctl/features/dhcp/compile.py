@@ -18,7 +18,8 @@ from vswitchctl.model.dhcp import Dhcp
 from vswitchctl.model.state import Owner, ServiceSpec
 from vswitchctl.model.switch import ServedAddress, SwitchService
 from vswitchctl.model.topology import Bridge, Topology, device_name
-from vswitchctl.topology.dhcp import (
+from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.queries.dhcp import (
     MAX_IPV6_LEASES,
     MIN_IPV6_PREFIX,
     Reservation,
@@ -29,8 +30,7 @@ from vswitchctl.topology.dhcp import (
     reservations,
     service_addresses,
 )
-from vswitchctl.topology.mtu import network_mtus
-from vswitchctl.topology.routing import AnyNetwork, router_of
+from vswitchctl.topology.queries.routing import AnyNetwork, router_of
 
 DEVICE = "eth0"
 """The service's device inside its namespace."""

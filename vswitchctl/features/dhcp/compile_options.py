@@ -8,8 +8,8 @@ from typing import Final
 from vswitchctl.features.dhcp import option_encoding as option
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, Reply
 from vswitchctl.model.dhcp import ClientDhcp
-from vswitchctl.topology.dhcp import Reservation
-from vswitchctl.topology.routing import AnyNetwork
+from vswitchctl.topology.queries.dhcp import Reservation
+from vswitchctl.topology.queries.routing import AnyNetwork
 
 _NAMES: Final = {
     option.ROUTER: "option:router",

@@ -9,7 +9,7 @@ from vswitchctl.features.dhcp.checks_values import value_errors
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.host_facts import HostFacts
 from vswitchctl.plurals import counted
-from vswitchctl.topology.source import entity_of, path_text
+from vswitchctl.topology.loading.marked_data import entity_of, path_text
 
 _finding = partial(FindingView, area="daemon", check="DHCP and DNS")
 

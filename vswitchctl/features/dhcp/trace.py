@@ -8,7 +8,7 @@ from typing import Final
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.trace import TraceRequest
-from vswitchctl.topology.dhcp import interface_identifier, service_addresses
+from vswitchctl.topology.queries.dhcp import interface_identifier, service_addresses
 
 DNS_PORT: Final = "53"
 

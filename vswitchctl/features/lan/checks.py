@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.model.topology import SEPARATE, Bridge, Lan, Node, Uplink
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.components import components
-from vswitchctl.topology.source import shown
+from vswitchctl.topology.graph.components import components
+from vswitchctl.topology.loading.marked_data import shown
 
 
 def uplinks_lead_there(subject: Subject) -> Iterator[Issue]:

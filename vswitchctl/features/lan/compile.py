@@ -11,8 +11,8 @@ from vswitchctl.features.nat.compile import NatPlan
 from vswitchctl.model.state import AnsweredGateway, Facts, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Switch
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph import Forwarding, Wires, wires
-from vswitchctl.topology.routing import routed_subnets
+from vswitchctl.topology.graph.paths import Forwarding, Wires, wires
+from vswitchctl.topology.queries.routing import routed_subnets
 
 OfPorts = Mapping[tuple[str, str], int]
 """(bridge, end or switch behind a port) -> its OpenFlow number."""

@@ -16,9 +16,9 @@ import networkx as nx
 
 from vswitchctl.model.placement import is_switch, placement
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.graph import Wires
-from vswitchctl.topology.physical_lans import is_lan
-from vswitchctl.topology.routing import routed_subnets
+from vswitchctl.topology.graph.paths import Wires
+from vswitchctl.topology.graph.physical_lans import is_lan
+from vswitchctl.topology.queries.routing import routed_subnets
 
 MAX_ANSWERING = 8
 """Maximum number of hosts that may answer for a gateway. Each sends heartbeats, and Open vSwitch hears at

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.model.placement import daemons, is_here
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.graph import entries, wires
-from vswitchctl.topology.routing import routed_subnets
+from vswitchctl.topology.graph.paths import entries, wires
+from vswitchctl.topology.queries.routing import routed_subnets
 
 
 class Candidate(NamedTuple):

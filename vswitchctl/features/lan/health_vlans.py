@@ -19,7 +19,7 @@ from vswitchctl.model.link_state import LinkState
 from vswitchctl.model.placement import is_switch
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 
 MAX_PEERS: Final = 4
 """A host probes this many other hosts in each VLAN, so that the cost does not grow with the site."""

@@ -20,7 +20,7 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import SEPARATE, Uplink, link_name
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
-from vswitchctl.topology.graph import Wires, entries, wires
+from vswitchctl.topology.graph.paths import Wires, entries, wires
 from vswitchctl.worker import Worker
 
 NO_WIRES = Wires({}, (), (), {}, {}, frozenset())

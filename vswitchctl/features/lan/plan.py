@@ -11,7 +11,7 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import SEPARATE, Overlay, Topology, Uplink
 from vswitchctl.planning.older_hosts import hosts_before
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.sharing import shares_layout
 
 FIRST_WITH_LANS = (0, 2, 0)

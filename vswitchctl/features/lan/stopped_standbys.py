@@ -16,7 +16,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.worker import Worker
 
 RECHECK_SECONDS: Final = scaled(3.0)

@@ -20,8 +20,8 @@ from vswitchctl.model.members import (
 from vswitchctl.model.placement import HOME
 from vswitchctl.model.state import Owner, Remark
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.members import OTHER_TENANT, bridge_for
-from vswitchctl.topology.mtu import network_mtus
 
 TAKEN: Final = (
     "libvirt already has a network named '{}' that vswitchctl did not create; give the topology's network "

@@ -16,7 +16,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import libvirt_names
-from vswitchctl.topology.address_pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools, bare
 from vswitchctl.topology.members import effective
 
 MAX_NAMED_VMS: Final = 5

@@ -15,7 +15,7 @@ from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.vm_references import VmReference, vm_references
+from vswitchctl.topology.queries.vm_references import VmReference, vm_references
 
 
 class NameObserver:

@@ -11,9 +11,12 @@ from operator import itemgetter
 from vswitchctl.model.nat import Forward, Range
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Network, Router, split_end
+from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.checks.vm_references import reference_issues, stray_port, unknown_endpoint
-from vswitchctl.topology.nat import (
+from vswitchctl.topology.loading.marked_data import Path, shown
+from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.queries.nat import (
     forward_address,
     inner_address,
     inner_ends,
@@ -21,11 +24,8 @@ from vswitchctl.topology.nat import (
     sharing_routers,
     split_port,
 )
-from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.routing import is_routed, router_of, uplinks_of
-from vswitchctl.topology.source import Path, shown
-from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
-from vswitchctl.topology.vm_references import VmName, parse_reference
+from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
+from vswitchctl.topology.queries.vm_references import VmName, parse_reference
 
 IPV6_STAYS = (
     "choose an IPv6 next hop in one of the router's 'networks', because NAT translates only IPv4 addresses"

@@ -18,8 +18,8 @@ from vswitchctl.model.nat import Range, pool_range
 from vswitchctl.model.state import OvsState, Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, Switch, SwitchNat
 from vswitchctl.model.topology import Router, Topology
-from vswitchctl.topology.graph import Forwarding, Wires
-from vswitchctl.topology.nat import (
+from vswitchctl.topology.graph.paths import Forwarding, Wires
+from vswitchctl.topology.queries.nat import (
     floating_target,
     forward_address,
     inner_address,
@@ -28,7 +28,7 @@ from vswitchctl.topology.nat import (
     sharing_routers,
     target,
 )
-from vswitchctl.topology.routing import is_routed, outer_router, uplinks_of
+from vswitchctl.topology.queries.routing import is_routed, outer_router, uplinks_of
 
 
 class OuterHop(NamedTuple):

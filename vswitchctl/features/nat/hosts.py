@@ -8,8 +8,8 @@ from typing import NamedTuple
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.graph import wires
-from vswitchctl.topology.nat import leaves_by_an_endpoint, lone_addresses
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.nat import leaves_by_an_endpoint, lone_addresses
 
 
 class Candidate(NamedTuple):

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.nat import HELPER_MARK_BIT, HELPERS, Range, pool_range
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.nat import Target, floating_target, forward_address, target
+from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, target
 
 
 class _Forward(NamedTuple):

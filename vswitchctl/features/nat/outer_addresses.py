@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.features.routing.moved_addresses import Address, outer_uses
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.nat import sharing_routers
+from vswitchctl.topology.queries.nat import sharing_routers
 
 
 class Placement(NamedTuple):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.model.topology import LEARN_LIMIT, AllowedPair, PortGroup
 from vswitchctl.topology.checks.addresses import bond_hint
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
-from vswitchctl.topology.source import Path
+from vswitchctl.topology.loading.marked_data import Path
 
 EXEMPTIONS = ("allowed", "dhcp_server", "router")
 """Keys that permit more; without port security everything is permitted."""

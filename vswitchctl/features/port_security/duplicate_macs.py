@@ -15,7 +15,7 @@ from typing import NamedTuple
 from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.intent import Intent
-from vswitchctl.topology.graph import wires
+from vswitchctl.topology.graph.paths import wires
 
 CHECK = "doubled"
 REMEDY = "give the second device a different MAC address"

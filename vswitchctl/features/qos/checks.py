@@ -10,7 +10,7 @@ from vswitchctl.model.limits import BothWays, burst_bits, rate_bits
 from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Vm, split_end
 from vswitchctl.model.vlan_interfaces import tag_of
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
-from vswitchctl.topology.source import Path
+from vswitchctl.topology.loading.marked_data import Path
 
 INSTEAD = "remove 'mechanism', so that meters enforce max_rate and max_pps in both directions"
 REFUSED = {

@@ -22,7 +22,7 @@ from vswitchctl.model.placement import local_part
 from vswitchctl.model.queue import Guarantee, QueuesSpec
 from vswitchctl.model.state import Facts, OvsState, Owner, Remark
 from vswitchctl.model.topology import Bridge, Topology
-from vswitchctl.topology.current_hosts import expected
+from vswitchctl.topology.queries.current_hosts import expected
 
 DEFAULT_QUEUE = 0
 """The queue of packets without a set_queue action, ovs-vswitchd.conf.db(5)."""

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from vswitchctl.model.limits import rate_bits
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Bridge, Qos, Topology, Uplink
-from vswitchctl.topology.components import components
+from vswitchctl.topology.graph.components import components
 
 NO_QUEUES = (
     "settings that use queues ('min_rate', 'mechanism: queue', or an uplink's 'rate') need the kernel "

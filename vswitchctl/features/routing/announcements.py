@@ -26,7 +26,7 @@ from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Uplink, link_name
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
-from vswitchctl.topology.nat import sharing_routers
+from vswitchctl.topology.queries.nat import sharing_routers
 from vswitchctl.worker import Worker
 
 ANNOUNCEMENTS = 2

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.model.topology import Bridge, Network, Router, RouterRoute
+from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.graph import joins_by_linux_bridges
+from vswitchctl.topology.graph.paths import joins_by_linux_bridges
+from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.routing import AnyNetwork, RoutedSubnets, routed_subnets
-from vswitchctl.topology.source import Path
-from vswitchctl.topology.subnet_index import index_subnets
+from vswitchctl.topology.queries.routing import AnyNetwork, RoutedSubnets, routed_subnets
 
 HOLDS = (
     "use an endpoint's address as the next hop. The address must be in the endpoint's 'ip' key or "

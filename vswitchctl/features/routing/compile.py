@@ -13,9 +13,8 @@ from vswitchctl.features.routing.compile_virtual_ips import FloatingAddresses
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
-from vswitchctl.topology.floating import allowed_addresses, floating_ranges
-from vswitchctl.topology.graph import Wires
-from vswitchctl.topology.routing import (
+from vswitchctl.topology.graph.paths import Wires
+from vswitchctl.topology.queries.routing import (
     AnyAddress,
     AnyNetwork,
     all_routers,
@@ -25,6 +24,7 @@ from vswitchctl.topology.routing import (
     routed_subnets,
     uplinks_of,
 )
+from vswitchctl.topology.queries.virtual_ips import allowed_addresses, floating_ranges
 
 Entries = frozenset[str]
 """Bridges where packets enter the networks of a router."""

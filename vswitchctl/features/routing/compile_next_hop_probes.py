@@ -12,7 +12,7 @@ from vswitchctl.compiler.switch_plan import SwitchPlan
 from vswitchctl.features.routing.compile import OutsideHop, connected, declared_macs, gateway_of
 from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.topology.acl_verdicts import BITS
+from vswitchctl.topology.queries.acl_verdicts import BITS
 
 
 class NextHopProbes:

@@ -10,9 +10,9 @@ from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_
 from vswitchctl.model.state import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, Prefix
 from vswitchctl.model.topology import Interface, Router, Topology
-from vswitchctl.topology.acl_verdicts import BITS
-from vswitchctl.topology.floating import inside_subnets
-from vswitchctl.topology.routing import AnyNetwork, routed_subnets
+from vswitchctl.topology.queries.acl_verdicts import BITS
+from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
+from vswitchctl.topology.queries.virtual_ips import inside_subnets
 
 
 class FloatingAddresses:

@@ -10,9 +10,9 @@ from vswitchctl.compiler.endpoints import mac_number, own_addresses
 from vswitchctl.compiler.wiring import HOST_END
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import LinuxBridge, Topology
-from vswitchctl.topology.graph import Forwarding, forwarding, wires
-from vswitchctl.topology.nat import outer_ranges, sharing_routers
-from vswitchctl.topology.routing import routed_subnets
+from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
+from vswitchctl.topology.queries.nat import outer_ranges, sharing_routers
+from vswitchctl.topology.queries.routing import routed_subnets
 
 
 class Address(NamedTuple):

@@ -10,9 +10,9 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.object_views import NatView, RouteView
 from vswitchctl.model.topology import Router, Topology
-from vswitchctl.topology.address_spans import Span
-from vswitchctl.topology.nat import Target, floating_target, forward_address, target
-from vswitchctl.topology.routing import routed_subnets
+from vswitchctl.topology.addresses.ranges import Span
+from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, target
+from vswitchctl.topology.queries.routing import routed_subnets
 
 
 def route_views(stored: Stored) -> Iterator[RouteView]:

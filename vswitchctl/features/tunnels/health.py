@@ -31,7 +31,7 @@ from vswitchctl.model.placement import is_switch
 from vswitchctl.model.state import ObservedOvs, PortKey
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.mtu import OVERHEAD
+from vswitchctl.topology.graph.mtu import OVERHEAD
 
 MTU_CAUSE: Final = "underlay-mtu"
 """One device with a small MTU affects many pairs of hosts, so all such faults are one problem."""

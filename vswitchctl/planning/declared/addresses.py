@@ -11,9 +11,9 @@ from vswitchctl.model.lease_time import lease_seconds
 from vswitchctl.model.members import Member
 from vswitchctl.model.plan_views import AddressChange
 from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
-from vswitchctl.topology.dhcp import lease_time_of
-from vswitchctl.topology.free_addresses import NetworkAddresses
+from vswitchctl.topology.addresses.automatic import NetworkAddresses
 from vswitchctl.topology.members import effective
+from vswitchctl.topology.queries.dhcp import lease_time_of
 from vswitchctl.topology.sharing import shares_layout, sharing
 
 

@@ -17,7 +17,7 @@ from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Interface, Link, Namespace, Router, Topology, link_name
 from vswitchctl.planning.declared.pairing import pair_ordered, pair_unordered
 from vswitchctl.planning.declared.values import field_changes, written, written_keys
-from vswitchctl.topology.routing import default_gateways
+from vswitchctl.topology.queries.routing import default_gateways
 from vswitchctl.topology.sharing import alike
 
 SECTION_KINDS: Final = {

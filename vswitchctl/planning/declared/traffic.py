@@ -18,8 +18,8 @@ from vswitchctl.diagnostics.verification.outside import outside_ways
 from vswitchctl.model.plan_views import TrafficChange
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words
-from vswitchctl.topology.acl_verdicts import Rulings
-from vswitchctl.topology.traffic import Traffic
+from vswitchctl.topology.queries.acl_verdicts import Rulings
+from vswitchctl.topology.queries.traffic_classes import Traffic
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400

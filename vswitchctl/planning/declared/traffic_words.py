@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.traffic import PORT_MAX, WITH_PORTS, Span, Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import PORT_MAX, WITH_PORTS, Span, Traffic, kinds_of_traffic
 
 OTHER_PROTOCOLS: Final = "other protocols"
 UNNAMED_PROTOCOL: Final = -1

@@ -10,7 +10,7 @@ from vswitchctl.model.intent import Stored
 from vswitchctl.model.plan_views import NameUse, UnmatchedName
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.vm_references import (
+from vswitchctl.topology.queries.vm_references import (
     VmReference,
     claimants,
     named_ends,

@@ -9,12 +9,12 @@ from itertools import pairwise
 
 from vswitchctl.model.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
+from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
-from vswitchctl.topology.mtu import network_mtus
+from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.routing import lone_gateways, routed_subnets
-from vswitchctl.topology.source import Path
-from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
+from vswitchctl.topology.queries.routing import lone_gateways, routed_subnets
 
 IPV6_MIN_MTU = 1280
 """RFC 8200 section 5: every link of IPv6 carries 1280 octets."""

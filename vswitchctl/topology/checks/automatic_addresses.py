@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, split_end
-from vswitchctl.topology.address_pools import bare
-from vswitchctl.topology.address_spans import Span, SpanSet
+from vswitchctl.topology.addresses.pools import bare
+from vswitchctl.topology.addresses.ranges import Span, SpanSet
+from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.routing import router_of
-from vswitchctl.topology.subnet_index import index_subnets
+from vswitchctl.topology.queries.routing import router_of
 
 
 def ranges(subject: Subject) -> Iterator[Issue]:

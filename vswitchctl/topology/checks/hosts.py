@@ -9,7 +9,7 @@ from ipaddress import ip_address, ip_interface
 from vswitchctl.model.placement import UDP_PORTS, placement, tunnel_ends
 from vswitchctl.model.topology import Bridge, Host, Overlay, Spanning, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
-from vswitchctl.topology.source import Path
+from vswitchctl.topology.loading.marked_data import Path
 
 
 def hosts_exist(subject: Subject) -> Iterator[Issue]:

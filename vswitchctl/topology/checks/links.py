@@ -21,8 +21,8 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.model.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
+from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.source import Path, shown
 
 
 def ends_exist(subject: Subject) -> Iterator[Issue]:

@@ -10,7 +10,7 @@ from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.placement import placement
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Uplink, Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.source import Path, shown
+from vswitchctl.topology.loading.marked_data import Path, shown
 
 RESERVED: Final = {
     "lo": "the name belongs to the loopback device",

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from vswitchctl.model.topology import VLAN_MAX, EndpointNode, Lan, LinuxBridge, Uplink, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.source import Path, shown
 
 
 def tenants_exist(subject: Subject) -> Iterator[Issue]:

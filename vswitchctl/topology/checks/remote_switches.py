@@ -9,7 +9,7 @@ from vswitchctl.model.endpoints import parse_server_address
 from vswitchctl.model.placement import remote_switches, tunnel_addresses, tunnel_ends
 from vswitchctl.model.topology import Bridge, Overlay, Uplink
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.source import Path
+from vswitchctl.topology.loading.marked_data import Path
 
 
 def reached(subject: Subject) -> Iterator[Issue]:

@@ -7,8 +7,8 @@ from ipaddress import ip_address, ip_network
 
 from vswitchctl.model.topology import AllowedPair, Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.reserved_macs import ReservedMacs
-from vswitchctl.topology.source import Path
+from vswitchctl.topology.loading.marked_data import Path
+from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 
 
 def unused(subject: Subject) -> Iterator[Issue]:

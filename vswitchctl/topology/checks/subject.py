@@ -24,11 +24,11 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.model.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.document import Severity
-from vswitchctl.topology.graph import Wires, wires
+from vswitchctl.topology.graph.partitions import Partitions
+from vswitchctl.topology.graph.paths import Wires, wires
+from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.partitions import Partitions
-from vswitchctl.topology.routing import AnyAddress, routers_of
-from vswitchctl.topology.source import Path, shown
+from vswitchctl.topology.queries.routing import AnyAddress, routers_of
 
 MOST_GUESSES = 200
 """Maximum number of suggestions per document: a document of errors alone must not cost minutes."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from vswitchctl.model.topology import Interface, Tun
 from vswitchctl.topology.checks.names import device_problem
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.source import Path, shown
+from vswitchctl.topology.loading.marked_data import Path, shown
 
 
 def devices(subject: Subject) -> Iterator[Issue]:

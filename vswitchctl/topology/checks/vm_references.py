@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 
 from vswitchctl.model.members import DEFAULT_GROUP, libvirt_names
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.source import Path, shown
-from vswitchctl.topology.vm_references import VmName, named_ends
+from vswitchctl.topology.loading.marked_data import Path, shown
+from vswitchctl.topology.queries.vm_references import VmName, named_ends
 
 MAX_DOMAIN_NAME = 255
 """The longest name of a domain, as in `model.topology.DomainName`."""

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.foreign_attributes import or_import
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
+from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_keys import NODES
-from vswitchctl.topology.source import MarkedDict, MarkedList, Place, Source, shown
 
 if TYPE_CHECKING:
     from vswitchctl.topology.formats.graph_source import AttributedGraph

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from vswitchctl.topology.source import MAX_BYTES, MAX_NODES
+from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_NODES
 
 MAX_REPEATED_BYTES = MAX_BYTES
 """Maximum size of all the text that aliases or defaults repeat. A file could not hold more text either."""

@@ -9,9 +9,9 @@ from typing import Final
 
 from vswitchctl.model.topology import Link
 from vswitchctl.topology.formats.naming import as_name
+from vswitchctl.topology.loading.marked_data import Place, Source, shown
+from vswitchctl.topology.loading.unknown_keys import NODES, short_keys
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_keys import NODES, short_keys
-from vswitchctl.topology.source import Place, Source, shown
 
 DRAWING: Final = frozenset(
     (

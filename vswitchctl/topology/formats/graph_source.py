@@ -24,7 +24,16 @@ from vswitchctl.topology.formats.foreign_attributes import (
 )
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.naming import as_name
-from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, Source, mark, moved, shown
+from vswitchctl.topology.loading.marked_data import (
+    MarkedDict,
+    MarkedList,
+    Path,
+    Place,
+    Source,
+    mark,
+    moved,
+    shown,
+)
 
 NESTED: Final = frozenset(
     (

@@ -9,7 +9,7 @@ from typing import Final
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, Hyperedge, Written, topology_data
 from vswitchctl.topology.formats.xml_events import XmlReader
-from vswitchctl.topology.source import MarkedDict, Place, Source, shown
+from vswitchctl.topology.loading.marked_data import MarkedDict, Place, Source, shown
 
 _LABELS: Final = frozenset(("NodeLabel", "EdgeLabel", "Label.Text"))
 """Elements with the text of a box or line, of yEd and of yFiles (https://yed.yworks.com/support/manual)."""

@@ -11,7 +11,7 @@ import re
 from json.decoder import scanstring  # type: ignore[attr-defined]
 from typing import Any, Final
 
-from vswitchctl.topology.source import (
+from vswitchctl.topology.loading.marked_data import (
     MAX_DEPTH,
     MAX_NODES,
     ODD_SPACES,

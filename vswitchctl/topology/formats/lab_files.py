@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final, Literal
 
 from vswitchctl.topology.formats.foreign_attributes import or_import
-from vswitchctl.topology.source import MarkedDict, MarkedList, Source
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Source
 
 _NETLAB: Final = frozenset(("defaults", "provider", "module", "plugin", "addressing", "vlans", "vrfs", "bgp"))
 """Keys of netlab; nearly all of its files have some (https://netlab.tools/topology-reference/)."""

@@ -16,7 +16,7 @@ from vswitchctl.topology.formats.foreign_attributes import ORDER
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, topology_data
 from vswitchctl.topology.formats.implied_uplinks import with_lan_links
 from vswitchctl.topology.formats.yaml_source import trap
-from vswitchctl.topology.source import ODD_SPACES, MarkedDict, Place, Source, mark
+from vswitchctl.topology.loading.marked_data import ODD_SPACES, MarkedDict, Place, Source, mark
 from vswitchctl.topology.validate import assemble
 
 

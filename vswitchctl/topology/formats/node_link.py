@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from vswitchctl.topology.formats.foreign_attributes import SECTIONS, or_import
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, topology_data
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, shown
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, Source, shown
 
 _EDGE_KEYS: Final = ("links", "edges")
 _NODE_LINK_KEYS: Final = ("directed", "multigraph", "graph", "nodes", *_EDGE_KEYS)

@@ -13,7 +13,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.builder import TopologyBuilder
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.networkx_io import load_networkx, plain
-from vswitchctl.topology.source import Place, Source, mark, shown
+from vswitchctl.topology.loading.marked_data import Place, Source, mark, shown
 from vswitchctl.topology.validate import assemble
 
 

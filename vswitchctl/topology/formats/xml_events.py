@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NoReturn
 from xml.parsers import expat
 
-from vswitchctl.topology.source import MAX_NODES, Place, Source, Unreadable, require_text
+from vswitchctl.topology.loading.marked_data import MAX_NODES, Place, Source, Unreadable, require_text
 
 
 class XmlReader:

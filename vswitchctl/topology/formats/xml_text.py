@@ -6,7 +6,7 @@ import codecs
 import re
 from typing import Final
 
-from vswitchctl.topology.source import MAX_BYTES, Source, Unreadable, decode, shown
+from vswitchctl.topology.loading.marked_data import MAX_BYTES, Source, Unreadable, decode, shown
 
 _DECLARATION: Final = re.compile(rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z][\w.-]*)["']""")
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import yaml
 
-from vswitchctl.topology.source import MAX_DEPTH, ODD_SPACES, Source
+from vswitchctl.topology.loading.marked_data import MAX_DEPTH, ODD_SPACES, Source
 
 _EVENTS: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 """Only its parser is used: nothing is ever constructed."""

@@ -14,8 +14,7 @@ import yaml
 
 from vswitchctl.topology.formats.expansion import MAX_REPEATED_BYTES, MAX_REPEATED_VALUES, text_bytes
 from vswitchctl.topology.formats.yaml_events import parse_events, report_syntax_error
-from vswitchctl.topology.shape import BOOLEAN_KEYS
-from vswitchctl.topology.source import (
+from vswitchctl.topology.loading.marked_data import (
     MAX_DEPTH,
     MAX_NODES,
     MarkedDict,
@@ -28,6 +27,7 @@ from vswitchctl.topology.source import (
     shown,
     too_many,
 )
+from vswitchctl.topology.loading.model_validation import BOOLEAN_KEYS
 
 _TAG = "tag:yaml.org,2002:"
 _NULL = re.compile(r"~|null|Null|NULL|")

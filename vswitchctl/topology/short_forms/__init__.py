@@ -7,13 +7,13 @@ the line of the short form.
 
 from __future__ import annotations
 
+from vswitchctl.topology.loading.marked_data import MarkedDict
 from vswitchctl.topology.short_forms.bridge_keys import expand_bridge_keys, take_bridge_keys
 from vswitchctl.topology.short_forms.expansion import Expansion
 from vswitchctl.topology.short_forms.host_bridges import expand_host_bridges
 from vswitchctl.topology.short_forms.name_lists import expand_name_lists
 from vswitchctl.topology.short_forms.single_tenant import imply_tenant
 from vswitchctl.topology.short_forms.size import check_size
-from vswitchctl.topology.source import MarkedDict
 
 __all__ = ["Expansion", "expand"]
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.model.vlan_interfaces import base_of, tag_of
-from vswitchctl.topology.shape_keys import NODES
-from vswitchctl.topology.shape_words import kind_of
+from vswitchctl.topology.loading.error_messages import kind_of
+from vswitchctl.topology.loading.marked_data import MarkedDict, Path, shown
+from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, Origin, copy_of, is_name
-from vswitchctl.topology.source import MarkedDict, Path, shown
 
 KEY: Final = "bridge"
 BRIDGE_KINDS: Final = ("bridge", "linux-bridge")

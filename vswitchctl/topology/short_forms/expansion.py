@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple, TypeGuard
 from vswitchctl.model.topology import NAME
 from vswitchctl.topology.checks.subject import MOST_GUESSES
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding, Severity
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, mark, path_text
 from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, mark, path_text
 
 MAX_NAME_LENGTH: Final = 63
 ENDPOINT_KINDS: Final = ("namespace", "tun", "vm")

@@ -9,13 +9,13 @@ from typing import Final
 
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.placement import HOME
+from vswitchctl.topology.loading.error_messages import kind_of
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
+from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.shape_keys import NODES
-from vswitchctl.topology.shape_words import kind_of
 from vswitchctl.topology.short_forms.bridge_keys import BRIDGE_KINDS, BridgeKey, NodeKeys
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin, is_name
 from vswitchctl.topology.short_forms.name_lists import ALL, read_names
-from vswitchctl.topology.source import MarkedDict, MarkedList, mark, shown
 
 SPANNING_KINDS: Final = ("lan", "overlay")
 DEFAULT_PREFIX: Final = "br-"

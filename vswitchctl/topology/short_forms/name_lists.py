@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from vswitchctl.topology.shape_words import kind_of
+from vswitchctl.topology.loading.error_messages import kind_of
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, shown
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin
-from vswitchctl.topology.source import MarkedDict, MarkedList, shown
 
 ALL: Final = "all"
 

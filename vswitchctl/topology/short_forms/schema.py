@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from vswitchctl.topology.shape_keys import NODES
+from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.short_forms.host_bridges import MAX_PREFIX_LENGTH, SPANNING_KINDS
 from vswitchctl.topology.short_forms.name_lists import ALL
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, copy_of, is_name
-from vswitchctl.topology.source import MarkedDict, mark
 
 _PLACEHOLDER: Final = "unnamed"
 """The tenant name that is used if the file's tenant name is malformed. Such a file is never applied."""

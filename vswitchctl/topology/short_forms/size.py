@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_NODES, Place, too_large, too_many
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin
-from vswitchctl.topology.source import MAX_BYTES, MAX_NODES, Place, too_large, too_many
 
 
 def check_size(expansion: Expansion) -> None:

@@ -11,9 +11,9 @@ from vswitchctl.model.members import libvirt_names
 from vswitchctl.model.state import Owner
 from vswitchctl.model.topology import Interface, Vm, link_name
 from vswitchctl.model.vlan_interfaces import nic_of, tag_of
-from vswitchctl.topology.address_pools import NO_ADDRESS_LEFT
+from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT
+from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.members import effective
-from vswitchctl.topology.mtu import network_mtus
 
 
 @dataclass(frozen=True, slots=True)

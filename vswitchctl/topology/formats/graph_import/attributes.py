@@ -14,8 +14,8 @@ from vswitchctl.topology.formats.graph_import.costs import WEIGHTS, weights
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, says_host
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import Edge
-from vswitchctl.topology.shape_keys import NODES
-from vswitchctl.topology.source import MarkedDict
+from vswitchctl.topology.loading.marked_data import MarkedDict
+from vswitchctl.topology.loading.unknown_keys import NODES
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")
 """Attributes, in small letters, with the displayed text of a node or a link."""

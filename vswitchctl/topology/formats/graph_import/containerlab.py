@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Hyperedge
-from vswitchctl.topology.source import MarkedDict, MarkedList
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList
 
 _HOSTS: Final = ("linux", "host", "ext-container", "k8s-kind", "generic_vm")
 """Kinds that are containers or machines of users; the others are bridges, switches and routers."""

@@ -22,7 +22,7 @@ from vswitchctl.topology.formats.graph_import.reading import read_graph
 from vswitchctl.topology.formats.graph_source import AttributedGraph, topology_data
 from vswitchctl.topology.formats.naming import as_name
 from vswitchctl.topology.load import place_of_file
-from vswitchctl.topology.source import MarkedDict, Source
+from vswitchctl.topology.loading.marked_data import MarkedDict, Source
 from vswitchctl.topology.validate import assemble
 
 

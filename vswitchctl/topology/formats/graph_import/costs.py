@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.source import MarkedDict
+from vswitchctl.topology.loading.marked_data import MarkedDict
 
 COST_MAX: Final = 65535
 """Maximum cost of a link."""

@@ -6,7 +6,7 @@ from vswitchctl.topology.formats.graph_import.costs import whole_costs
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, Hyperedge
-from vswitchctl.topology.source import MarkedDict, mark
+from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 
 
 def plain_edges(graph: AttributedGraph, notes: Notes) -> None:

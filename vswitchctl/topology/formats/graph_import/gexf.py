@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
 from vswitchctl.topology.formats.xml_events import XmlReader
-from vswitchctl.topology.source import MarkedDict, Source
+from vswitchctl.topology.loading.marked_data import MarkedDict, Source
 
 
 class _Reader(XmlReader):

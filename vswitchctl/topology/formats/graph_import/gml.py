@@ -9,7 +9,7 @@ from typing import Any
 import networkx as nx
 
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
-from vswitchctl.topology.source import MarkedDict, Source, mark, shown
+from vswitchctl.topology.loading.marked_data import MarkedDict, Source, mark, shown
 
 
 def read_gml(text: str, source: Source) -> AttributedGraph | None:

@@ -10,7 +10,7 @@ import networkx as nx
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
 from vswitchctl.topology.formats.naming import DeviceNames, as_name
-from vswitchctl.topology.source import MarkedDict, mark
+from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 
 ROLE_KEYS: Final = ("type", "role", "kind", "device_type", "devicetype", "node_type", "category")
 _HOSTS: Final = frozenset(

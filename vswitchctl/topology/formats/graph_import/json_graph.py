@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
-from vswitchctl.topology.source import MarkedDict, MarkedList, Place, Source, shown
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
 
 _NODES: Final = ("nodes", "vertices")
 _EDGES: Final = ("links", "edges")

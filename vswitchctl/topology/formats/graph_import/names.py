@@ -8,7 +8,7 @@ from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import AttributedGraph
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
-from vswitchctl.topology.source import MarkedDict
+from vswitchctl.topology.loading.marked_data import MarkedDict
 
 
 def rename(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import AttributedGraph, Hyperedge
-from vswitchctl.topology.source import MarkedDict, MarkedList, Place
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place
 
 _HOST_DEVICES: Final = ("linux",)
 """Devices with role 'host' unless a node says otherwise: netsim/devices/*.yml."""

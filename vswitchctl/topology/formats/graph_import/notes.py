@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 from vswitchctl.topology.formats.foreign_attributes import DRAWING, is_column
-from vswitchctl.topology.source import shown
+from vswitchctl.topology.loading.marked_data import shown
 
 _LISTED: Final = 8
 """Maximum number of attributes that a line names."""

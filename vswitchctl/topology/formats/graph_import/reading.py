@@ -19,7 +19,14 @@ from vswitchctl.topology.formats.lab_files import program_of
 from vswitchctl.topology.formats.xml_text import decode_xml
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import read_bytes, recognized
-from vswitchctl.topology.source import MAX_BYTES, MarkedDict, Source, Unreadable, decode, require_text
+from vswitchctl.topology.loading.marked_data import (
+    MAX_BYTES,
+    MarkedDict,
+    Source,
+    Unreadable,
+    decode,
+    require_text,
+)
 
 _GML: Final = re.compile(r"(?:^|\s)graph\s*\[")
 """Only GML matches: YAML and JSON put a colon between."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.policy import Peer, Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.traffic import (
+from vswitchctl.topology.queries.traffic_classes import (
     ECHO,
     ECHO_REPLY,
     ICMP,
@@ -23,7 +23,7 @@ from vswitchctl.topology.traffic import (
     Traffic,
     spans,
 )
-from vswitchctl.topology.vm_references import peer_ends
+from vswitchctl.topology.queries.vm_references import peer_ends
 
 BITS = {4: 32, 6: 128}
 """IP version -> bits of an address."""

@@ -11,11 +11,11 @@ from itertools import chain
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.topology import Namespace, Topology, Tun
-from vswitchctl.topology.address_spans import AddressSequence, Span, SpanSet, without
-from vswitchctl.topology.dhcp import service_addresses
-from vswitchctl.topology.nat import outer_ranges
-from vswitchctl.topology.routing import AnyAddress, AnyNetwork
-from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
+from vswitchctl.topology.addresses.ranges import AddressSequence, Span, SpanSet, without
+from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
+from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.queries.nat import outer_ranges
+from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 
 SLAAC_LENGTH = 64
 """RFC 4291 section 2.5.1: interface identifiers have 64 bits, so hosts form addresses in a /64 alone."""

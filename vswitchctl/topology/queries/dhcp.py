@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 from vswitchctl.model.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.lease_time import DEFAULT_LEASE_TIME
 from vswitchctl.model.topology import EndpointNode, Network, Topology, split_end
-from vswitchctl.topology.nat import outer_addresses, sharing_routers
-from vswitchctl.topology.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
-from vswitchctl.topology.subnet_index import index_subnets
+from vswitchctl.topology.addresses.subnet_index import index_subnets
+from vswitchctl.topology.queries.nat import outer_addresses, sharing_routers
+from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
 
 MIN_IPV6_PREFIX: Final = 64
 """dnsmasq does not start with a shorter prefix in a DHCPv6 range (dnsmasq(8), --dhcp-range)."""

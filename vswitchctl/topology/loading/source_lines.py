@@ -7,9 +7,9 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from vswitchctl.model.topology import Link, Topology, Uplink, split_end
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.document import Finding
-from vswitchctl.topology.shape import Shape
+from vswitchctl.topology.loading.marked_data import Path, Place, path_text, place_of
+from vswitchctl.topology.loading.model_validation import Shape
 from vswitchctl.topology.short_forms import Expansion
-from vswitchctl.topology.source import Path, Place, path_text, place_of
 
 
 class Placing:

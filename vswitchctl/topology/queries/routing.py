@@ -26,7 +26,7 @@ from vswitchctl.model.topology import (
     Topology,
     Uplink,
 )
-from vswitchctl.topology.subnet_index import SubnetIndex, index_subnets
+from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 
 AnyAddress = IPv4Address | IPv6Address
 AnyNetwork = IPv4Network | IPv6Network

@@ -17,9 +17,9 @@ from vswitchctl.model.domains import VifKey
 from vswitchctl.model.placement import HOME, is_switch, layout_parts, placement, remote_switches, tunnel_ends
 from vswitchctl.model.topology import Host, Topology, Vm
 from vswitchctl.model.vlan_interfaces import nic_of
-from vswitchctl.topology.graph import wires
-from vswitchctl.topology.nat import sharing_routers
-from vswitchctl.topology.routing import router_of
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.routing import router_of
 
 OVERHEAD = {4: 50, 6: 70}
 """IP version of the underlay -> octets: its header (20, 40), UDP (8), VXLAN or Geneve without options (8) and

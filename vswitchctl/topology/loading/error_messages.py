@@ -18,9 +18,9 @@ from vswitchctl.model.topology import (
     VNI_MAX,
     VNI_MIN,
 )
+from vswitchctl.topology.loading.marked_data import Path, shown
+from vswitchctl.topology.loading.unknown_keys import NODES, unknown_key_remedy
 from vswitchctl.topology.nearest import nearest, one_of
-from vswitchctl.topology.shape_keys import NODES, unknown_key_remedy
-from vswitchctl.topology.source import Path, shown
 
 Words = tuple[str, str, Path]
 """Message, remedy, and what to add to the path."""

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from vswitchctl.model import derived_macs
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.routing import RoutedSubnets, uplinks_of
+from vswitchctl.topology.queries.routing import RoutedSubnets, uplinks_of
 
 
 class NextHop(NamedTuple):

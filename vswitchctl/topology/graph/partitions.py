@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 import networkx as nx
 
 from vswitchctl.model.topology import LinuxBridge, Topology, split_end
-from vswitchctl.topology.components import components
-from vswitchctl.topology.graph import Wires
+from vswitchctl.topology.graph.components import components
+from vswitchctl.topology.graph.paths import Wires
 
 
 class Partitions:

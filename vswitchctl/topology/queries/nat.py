@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vswitchctl.memo import Latest
 from vswitchctl.model.nat import Forward, Range, pool_range
 from vswitchctl.model.topology import EndpointNode, Router, Topology
-from vswitchctl.topology.vm_references import named_ends, parse_reference, split_reference_port
+from vswitchctl.topology.queries.vm_references import named_ends, parse_reference, split_reference_port
 
 
 class Target(NamedTuple):

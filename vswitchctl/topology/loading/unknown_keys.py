@@ -36,8 +36,8 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
 )
+from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.source import Path
 
 NODES: Final[Mapping[str, type[BaseModel]]] = {
     "bridge": Bridge,

@@ -20,7 +20,7 @@ from vswitchctl.model.topology import (
     Topology,
     link_name,
 )
-from vswitchctl.topology.vm_references import tenant_of
+from vswitchctl.topology.queries.vm_references import tenant_of
 
 
 @dataclass(frozen=True)

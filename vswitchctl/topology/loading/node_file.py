@@ -10,11 +10,11 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.node_change import NodeDocument, is_of
 from vswitchctl.model.topology import EndpointNode
 from vswitchctl.topology.document import Finding, in_order
-from vswitchctl.topology.entry import read_source
-from vswitchctl.topology.shape import check_shape
+from vswitchctl.topology.loading.marked_data import MarkedDict, Place, mark
+from vswitchctl.topology.loading.model_validation import check_shape
+from vswitchctl.topology.loading.policy_file import read_source
 from vswitchctl.topology.short_forms import expand
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS
-from vswitchctl.topology.source import MarkedDict, Place, mark
 
 
 def load_node(

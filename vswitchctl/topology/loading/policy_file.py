@@ -11,8 +11,8 @@ from vswitchctl.topology.document import in_order
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import place_of_file, read_text
-from vswitchctl.topology.shape import check_shape
-from vswitchctl.topology.source import MarkedDict, MarkedList, Place, Source
+from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source
+from vswitchctl.topology.loading.model_validation import check_shape
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 

@@ -12,7 +12,7 @@ from functools import cache
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.routing import AnyNetwork, routed_subnets, router_of
+from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, router_of
 
 
 def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:

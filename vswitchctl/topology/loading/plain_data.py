@@ -6,8 +6,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from vswitchctl.topology.document import Document
-from vswitchctl.topology.shape import NAMED_SECTIONS
-from vswitchctl.topology.source import MarkedDict, MarkedList, Place, Source, mark, place_of_source
+from vswitchctl.topology.loading.marked_data import (
+    MarkedDict,
+    MarkedList,
+    Place,
+    Source,
+    mark,
+    place_of_source,
+)
+from vswitchctl.topology.loading.model_validation import NAMED_SECTIONS
 from vswitchctl.topology.validate import assemble
 
 

@@ -16,7 +16,7 @@ from typing import Final
 from vswitchctl.errors import Conflict
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import EndpointNode, Interface, Node, Topology, split_end
-from vswitchctl.topology.address_pools import NamedAddresses, NetworkPools, SubnetPool, bare
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, SubnetPool, bare
 
 Taken = Mapping[tuple[str, str], str]
 """(network, address without its prefix length) -> the MAC address of its holder."""

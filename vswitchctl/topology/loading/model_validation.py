@@ -17,10 +17,18 @@ from pydantic_core import ErrorDetails
 from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
+from vswitchctl.topology.loading.error_messages import in_words, kind_of
+from vswitchctl.topology.loading.marked_data import (
+    MarkedDict,
+    MarkedList,
+    Path,
+    Place,
+    path_text,
+    place_of,
+    shown,
+)
+from vswitchctl.topology.loading.unknown_keys import NODES, keys_at
 from vswitchctl.topology.nearest import nearest
-from vswitchctl.topology.shape_keys import NODES, keys_at
-from vswitchctl.topology.shape_words import in_words, kind_of
-from vswitchctl.topology.source import MarkedDict, MarkedList, Path, Place, path_text, place_of, shown
 
 BOOLEANS: Final = {
     model: frozenset(name for name, field in model.model_fields.items() if field.annotation is bool)

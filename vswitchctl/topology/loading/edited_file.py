@@ -14,8 +14,8 @@ from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.shape import check_shape
-from vswitchctl.topology.source import MarkedDict, Place, place_of, place_of_source
+from vswitchctl.topology.loading.marked_data import MarkedDict, Place, place_of, place_of_source
+from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.validate import entity_sources, validate_submitted
 
 _KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)

@@ -38,12 +38,12 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
 )
-from vswitchctl.topology.failures import LAST_RESORT, Failed, around
-from vswitchctl.topology.floating import floating_ranges
-from vswitchctl.topology.nat import sharing_routers
-from vswitchctl.topology.physical_lans import Lans, is_lan, lans_of, parts
-from vswitchctl.topology.physical_lans import networks_of as carried_by
-from vswitchctl.topology.routing import networks_of, outer_router, routers_of
+from vswitchctl.topology.graph.failed_tunnels import LAST_RESORT, Failed, around
+from vswitchctl.topology.graph.physical_lans import Lans, is_lan, lans_of, parts
+from vswitchctl.topology.graph.physical_lans import networks_of as carried_by
+from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.routing import networks_of, outer_router, routers_of
+from vswitchctl.topology.queries.virtual_ips import floating_ranges
 
 Hop = tuple[str, str]
 """A link between two switches: their names in order."""

@@ -1,0 +1,1 @@
+"""Address ranges, and the allocation of addresses for `ip: auto`."""

@@ -1,0 +1,1 @@
+"""The graph algorithms: forwarding paths, connected components and path MTUs."""
