@@ -42,9 +42,9 @@ from openflow_apps.icmp_arp_tcp_replies import reject
 from openflow_apps.transferred_connections import confirm, confirming, renewing
 from openflow_apps.unfiltered import unfiltered
 from vswitchctl.memo import Latest
+from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.flow import Entry, Flow
-from vswitchctl.model.policy import UNFOLLOWED
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, AclRule, AclSet, PortAcl, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import ct, load

@@ -14,7 +14,7 @@ from operator import itemgetter
 
 from openflow_apps.network_service import to_service
 from vswitchctl.model.flow import Entry, Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownAddress, Switch
 from vswitchctl.pipeline.actions import Action, in_port, load, move, set_field
 from vswitchctl.pipeline.app import Part, Parts, single

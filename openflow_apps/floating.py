@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from openflow_apps.next_hop import LATELY, LONG_AGO, UNKNOWN, address_words, learn_mac
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, SwitchRouter
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, copy_spec, load, move, resubmit, set_field

@@ -16,7 +16,7 @@ from openflow_apps.nat import lookup_flows
 from openflow_apps.network_service import from_service, into_service, kept_here
 from openflow_apps.vlan_probe import probe_flows
 from vswitchctl.model.flow import Entry, Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (
     SERVICE,
     KnownMac,

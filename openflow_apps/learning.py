@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from struct import pack
 
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Membership, Switch, SwitchPort
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie

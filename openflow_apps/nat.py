@@ -23,9 +23,7 @@ from itertools import product
 from openflow_apps.nat_conntrack import IPV4, PORT_FIELDS, client_shares, translate
 from openflow_apps.nat_fragments import fragment_flows
 from openflow_apps.nat_helpers import INBOUND, OUTBOUND, Direction, helper_templates, related_flows
-from vswitchctl.model.conntrack import NUMBERS
-from vswitchctl.model.flow import Flow
-from vswitchctl.model.nat import (
+from vswitchctl.model.document.nat import (
     EXHAUSTED_RULE,
     FLOATING_RULE,
     FORWARD_RULE,
@@ -35,6 +33,8 @@ from vswitchctl.model.nat import (
     Helper,
     Range,
 )
+from vswitchctl.model.flow import Flow
+from vswitchctl.model.state.conntrack import NUMBERS
 from vswitchctl.model.switch import ForwardNat, NatHop, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (

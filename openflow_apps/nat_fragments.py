@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from openflow_apps.nat_conntrack import IPV4, client_shares
+from vswitchctl.model.document.nat import FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.nat import FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.switch import SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct, ct_clear, load, translate_as_before

@@ -14,9 +14,9 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from openflow_apps.nat_conntrack import IPV4, PORT_FIELDS, translate
-from vswitchctl.model.conntrack import NUMBERS
+from vswitchctl.model.document.nat import HELPER_MARK_BIT, Helper
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.nat import HELPER_MARK_BIT, Helper
+from vswitchctl.model.state.conntrack import NUMBERS
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct, ct_clear, load, translate_as_before
 from vswitchctl.pipeline.encode import Match, Template, flow

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, SwitchPort, SwitchService
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, load, output, set_field

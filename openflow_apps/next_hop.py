@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from openflow_apps.icmp_arp_tcp_replies import who_has
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHop, Switch
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, Spec, copy_spec, learn, load, load_spec, resubmit

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from openflow_apps.refused_macs import note_refused_mac
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SwitchService
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import in_port, move, set_field

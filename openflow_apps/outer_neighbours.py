@@ -17,7 +17,7 @@ from openflow_apps.arp_nd import BROADCAST
 from openflow_apps.icmp_arp_tcp_replies import who_has
 from openflow_apps.next_hop import LATELY, LONG_AGO, UNKNOWN, learn_mac
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, RoutedNetwork, Switch, SwitchNat, SwitchRouter
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import copy_spec, load, load_spec, move, resubmit, set_field

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import PACKET_IN_SLOT, Meter, meter_id
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Switch, SwitchNetwork
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.cookies import cookie

@@ -16,7 +16,7 @@ from openflow_apps.network_service import service_sources
 from openflow_apps.outdated_leases import renewal_flows
 from openflow_apps.refused_macs import note_refused_mac
 from vswitchctl.model.flow import Entry, Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
 from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie

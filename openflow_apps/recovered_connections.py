@@ -25,7 +25,7 @@ from openflow_apps.acl_rules import ENDED as ENDED_REPLY
 from openflow_apps.acl_rules import IPS, NEW, RPL
 from openflow_apps.gateway_ping import remembering
 from openflow_apps.icmp_arp_tcp_replies import answered, reject
-from vswitchctl.model.conntrack import ASKED, ENDED, FROM_PORT, KNOWN, TOLD
+from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, KNOWN, TOLD
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import ct, encoded, load, move
 from vswitchctl.pipeline.encode import Match, Template

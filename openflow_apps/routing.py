@@ -20,8 +20,8 @@ from openflow_apps.nat import nat_flows, other_host
 from openflow_apps.next_hop import address_words, noting, noting_outer, noting_questions
 from openflow_apps.next_hop_probes import counting_flows
 from openflow_apps.outer_neighbours import outer_neighbour_flows, request_neighbour
+from vswitchctl.model.document.nat import SOURCE_RULE
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.nat import SOURCE_RULE
 from vswitchctl.model.switch import NextHop, RoutedNetwork, Switch, SwitchNat, SwitchRouter
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, check_pkt_larger, dec_ttl, load, move, set_field

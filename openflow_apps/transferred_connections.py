@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from openflow_apps.icmp_arp_tcp_replies import acknowledgements
-from vswitchctl.model.conntrack import CARRIED, ENDED, FROM_PORT, RENEWED
 from vswitchctl.model.flow import Flow
+from vswitchctl.model.state.conntrack import CARRIED, ENDED, FROM_PORT, RENEWED
 from vswitchctl.model.switch import PortAcl
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import clone, ct, ct_clear, encoded, load

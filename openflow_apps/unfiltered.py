@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.model.policy import LINK_TYPES
+from vswitchctl.model.document.acl import LINK_TYPES
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.encode import Match
 

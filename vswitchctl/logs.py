@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from vswitchctl.control_characters import escape_line
 
 if TYPE_CHECKING:
-    from vswitchctl.model.state import Owner
+    from vswitchctl.model.state.resources import Owner
 
 ABOUT: Final = ("topology", "entity", "bridge", "operation")
 """Keys of `extra=` that name what a record is about."""

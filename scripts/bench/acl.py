@@ -49,12 +49,12 @@ from usage import cpu_seconds, resident_kb
 from watch import END, watched
 
 from vswitchctl.model.access import TokenView
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.intent import PolicyChange
-from vswitchctl.model.node_change import NodeDocument
-from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import FlowView, OperationState, OperationView
+from vswitchctl.model.views.common import FlowView, OperationState, OperationView
+from vswitchctl.model.views.topology import TopologyDocument
 
 SIZES = (100, 1000, 10_000)
 SECONDS = 600.0

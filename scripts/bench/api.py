@@ -39,10 +39,10 @@ from stand_ins import BRIDGE
 from usage import resident_kb
 
 from vswitchctl.cli.common.client import Client
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState
+from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.topology import TopologyDocument
 
 SECONDS = 600.0
 PARALLEL = 100

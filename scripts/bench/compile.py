@@ -29,7 +29,7 @@ from stand_ins import BRIDGE
 
 from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, provisional
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 
 

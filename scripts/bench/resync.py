@@ -42,8 +42,8 @@ from tests.support.traffic.stream import End, Result, streaming
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState, Status
+from vswitchctl.model.views.common import OperationState, Status
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 
 BRIDGE, NAME = "rs-br", "resync"

@@ -44,8 +44,8 @@ from vswitchctl.intent.server import DATABASE
 from vswitchctl.lab.lab import API_SOCKET, LABS
 from vswitchctl.lab.machine import Machine
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState
+from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 
 SIZES = (10, 100, 1000)

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.ofports import Numbering
-from vswitchctl.model.conntrack import TimeoutResult
 from vswitchctl.model.plan import Action, Change, Failure, Kind
-from vswitchctl.model.queue import PortQueue
-from vswitchctl.model.state import NetlinkState, ObservedNetlink, ObservedOvs, OvsState, PortKey
+from vswitchctl.model.state.conntrack import TimeoutResult
+from vswitchctl.model.state.queue import PortQueue
+from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, ObservedOvs, OvsState, PortKey
 from vswitchctl.reconcile.remote.switches import NoKernel
 
 BRIDGE = "br0"

@@ -32,8 +32,8 @@ from usage import cpu_seconds, kernel_seconds
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState, OperationView
+from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 
 BRIDGES = 4

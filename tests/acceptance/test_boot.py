@@ -15,7 +15,7 @@ from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC, Rack
 from tests.support.installed.roots import HYPERVISOR, prepared_root
 from tests.support.installed.site import assert_only_echo_is_allowed
 from tests.support.installed.vms import Vm, upload_image
-from vswitchctl.model.host_device import host_port, host_port_peer
+from vswitchctl.model.state.host_device import host_port, host_port_peer
 
 HOST, SERVER, VLAN = "192.0.2.1", "10.1.0.250", 101
 

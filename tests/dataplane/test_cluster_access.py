@@ -24,7 +24,7 @@ from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.reporter import Reporter
 from vswitchctl.model.access import Role, StoredToken
-from vswitchctl.model.migrations import Departure, Outcome
+from vswitchctl.model.views.migrations import Departure, Outcome
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import Settings
 

@@ -13,8 +13,8 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.nat import standby_connections as nat_standby
-from vswitchctl.model.conntrack import Connection, Ends
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.conntrack import Connection, Ends
+from vswitchctl.model.state.resources import Owner
 
 pytestmark = pytest.mark.default
 

@@ -15,7 +15,7 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
-from vswitchctl.model.conntrack import ENDED, FROM_PORT, Connection, Ends
+from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, Connection, Ends
 
 HERE, THERE = 1, 40000
 OWN, PEERS = {4: "10.1.0.2", 6: "fd00:1::2"}, {4: "10.{}.{}.9", 6: "fd00:2:{}:{}::9"}

@@ -15,9 +15,9 @@ from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.reporter import Reporter
 from vswitchctl.intent.tables import FAILED_TUNNEL, SAID_BY_HOSTS
 from vswitchctl.model.members import JoiningNic
-from vswitchctl.model.migrations import Departure
 from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.migrations import Departure
 
 __all__ = ["connect"]
 

@@ -18,7 +18,7 @@ from tests.support.switch.instances import HostNamespace
 from tests.support.traffic.silent_ends import SECONDS, opened
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.packed import UNKNOWN
-from vswitchctl.model.conntrack import Connection, Ends
+from vswitchctl.model.state.conntrack import Connection, Ends
 
 ZONE = 5
 BULK = 4 << 20

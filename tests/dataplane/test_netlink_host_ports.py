@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.switch.netlink_host import Host, netlink_host
-from vswitchctl.model.host_device import host_port, host_port_peer
-from vswitchctl.model.state import ROOT, HostPortSpec, NetlinkState, VethEnd, VethSpec
+from vswitchctl.model.state.host_device import host_port, host_port_peer
+from vswitchctl.model.state.resources import ROOT, HostPortSpec, NetlinkState, VethEnd, VethSpec
 
 OWNED = (
     "address add 192.0.2.10/24 dev eth0",

@@ -19,7 +19,7 @@ from vswitchctl.drivers.netlink import kernel, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.requests import GROUPS
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.state import VethEnd, VethSpec
+from vswitchctl.model.state.resources import VethEnd, VethSpec
 
 pytestmark = pytest.mark.default
 

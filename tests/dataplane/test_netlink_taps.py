@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.switch.netlink_host import Host, netlink_host
-from vswitchctl.model.state import TapSpec
+from vswitchctl.model.state.resources import TapSpec
 
 
 @pytest.fixture

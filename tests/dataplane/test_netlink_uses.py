@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.switch.netlink_host import Host, netlink_host
-from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.state.host_device import DeviceUse
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from vswitchctl.drivers.openflow.wire import HEADER, Bundle, MessageType, bundle
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.flow import Flow, FlowTable, table_id
 from vswitchctl.model.meter import meter_id
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.actions import load
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Template, Var

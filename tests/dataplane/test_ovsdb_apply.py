@@ -14,7 +14,7 @@ import pytest
 from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, database, run
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, change, port, remove, remove_all
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.model.state import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.state.resources import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.reconcile.plan import difference
 
 pytestmark = pytest.mark.default

@@ -17,7 +17,7 @@ from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, port
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.replica import SCHEMA
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.resources import PortKey
 
 WAIT = 60.0
 

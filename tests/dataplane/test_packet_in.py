@@ -16,7 +16,7 @@ from tests.support.traffic.packets import frame
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.packets import BURST, RATE
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.actions import load, output
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import flow

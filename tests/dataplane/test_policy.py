@@ -21,7 +21,7 @@ from tests.support.simulation.reference import ECHO, Packet, Reference, answer, 
 from tests.support.switch import simulated_switches
 from tests.support.switch.simulated_switches import BRIDGES, Switches
 from vswitchctl.model.flow import cookie as flow_cookie
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.cookies import cookie
 

@@ -14,8 +14,8 @@ import pytest
 from tests.support.switch.instances import HostNamespace, Ovs
 from tests.support.switch.ovs_changes import WatchedDriver, add, change, port, remove
 from vswitchctl.drivers.ovsdb.select import select
-from vswitchctl.model.queue import Guarantee, QueuesSpec
-from vswitchctl.model.state import Owner, PortKey
+from vswitchctl.model.state.queue import Guarantee, QueuesSpec
+from vswitchctl.model.state.resources import Owner, PortKey
 
 WAIT = 60.0
 

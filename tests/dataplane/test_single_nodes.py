@@ -11,7 +11,7 @@ import pytest
 
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.node_change import NodeDocument
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.single_node import node_change
 

@@ -14,10 +14,10 @@ from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.probe_traffic import asks, probe_traffic
 from vswitchctl.diagnostics.verification.reachability import first_addresses
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState
+from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.time_scale import scaled
 
 pytestmark = pytest.mark.zones

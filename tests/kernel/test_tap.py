@@ -6,7 +6,7 @@ import contextlib
 
 from tests.support.switch.instances import open_vswitch
 from tests.support.switch.netlink_host import netlink_host
-from vswitchctl.model.state import TapSpec
+from vswitchctl.model.state.resources import TapSpec
 
 
 def test_a_tap_is_given_back_once_the_datapath_lets_go_of_it() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
 from tests.support.migration.records import recorded
-from vswitchctl.model.migrations import MigrationView, Outcome, Step
+from vswitchctl.model.views.migrations import MigrationView, Outcome, Step
 
 
 def steps(migration: MigrationView) -> set[Step]:

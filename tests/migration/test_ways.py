@@ -8,7 +8,7 @@ import re
 from tests.support.daemon.stack import until
 from tests.support.migration.guests import GuestLab
 from tests.support.migration.records import recorded
-from vswitchctl.model.migrations import Outcome
+from vswitchctl.model.views.migrations import Outcome
 
 
 def test_the_daemon_of_the_host_it_goes_to_was_away_meanwhile(hosts: GuestLab) -> None:

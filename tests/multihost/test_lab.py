@@ -23,7 +23,7 @@ from tests.support.lab.labs import LABS, Lab
 from tests.support.lab.traces import bridges, trace
 from tests.support.paths import TOPOLOGIES
 from vswitchctl.lab.boot import OWN
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.load import load
 

@@ -24,7 +24,7 @@ from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import broadcasts
 from tests.support.traffic.pings import unanswered
 from vswitchctl.features.lan.gateway_hosts import lan_gateways
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires

@@ -14,7 +14,7 @@ from tests.support.simulation.policies import document
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.diagnostics.verification.expected_matrix import Implied, Why
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 
 FEW, MANY = (

@@ -16,7 +16,7 @@ from vswitchctl.features.qos.compile import limits_what_comes_in
 from vswitchctl.intent.allocation import allocate_meters
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import OURS, SLOTS
-from vswitchctl.model.state import DesiredState
+from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import PUNT

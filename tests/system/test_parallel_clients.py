@@ -15,10 +15,10 @@ import pytest
 
 from tests.support.api.many_clients import Answer, ask_until
 from tests.support.paths import ROOT
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState
+from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.topology import TopologyDocument
 
 PORTS = 4200
 """Ports of the topology: with their rules 100,222 flows."""

@@ -23,11 +23,11 @@ from vswitchctl.features.conntrack.reused_zones import Handover, Zones, one_of_e
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.rows import to_part
+from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.flow import Flow, FlowTable, table_id
 from vswitchctl.model.flow import cookie as flow_cookie
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.placement import HOME
-from vswitchctl.model.state import Facts, Owner
+from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import AclSet, AddressTerm, Switch
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps

@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.telemetry.journal import KEPT_OF_ACLS
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.acl.packet_log import AclLog, line_text
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import Opcode, PacketIn

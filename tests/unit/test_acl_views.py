@@ -8,9 +8,9 @@ import pytest
 
 from tests.support.samples.acl_lan import lan
 from vswitchctl.diagnostics.inventory.ports import acl_views, rule_words
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 
 IN, OUT = {"direction": "in", "action": "allow"}, {"direction": "out", "action": "deny"}

@@ -13,8 +13,8 @@ from vswitchctl.diagnostics.tracing.packet import next_mac
 from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.outside import outside_changes, outside_ways
 from vswitchctl.features.nat.trace import Translation, asked_for, of_entry, translated, undone
+from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
-from vswitchctl.model.nat import Forward, pool_range
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import L2_LOOKUP, NAT_IN, NAT_OUT, ROUTE

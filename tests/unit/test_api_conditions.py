@@ -213,7 +213,7 @@ def test_an_operation_that_failed_is_not_begun_again(api: Served) -> None:
 
 
 def test_a_write_without_an_operation_is_done_once_too(api: Served) -> None:
-    from vswitchctl.model.vm_views import VmView
+    from vswitchctl.model.views.vms import VmView
 
     api.service.vm_views = (VmView(domain="db"),)
     body = {"mac": "52:54:00:aa:00:02"}

@@ -23,9 +23,9 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
-from vswitchctl.model.query import FlowQuery
-from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.views import AclLogLine, AclRuleView, FlowView, OperationView
+from vswitchctl.model.views.common import AclLogLine, AclRuleView, FlowView, OperationView
+from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.topology import TopologyDetail
 
 
 def apply(api: Served, body: dict[str, Any], **query: Any) -> httpx.Response:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.api.problems import RULE, problem
 from tests.support.api.served_api import DEADLINE, Served, document
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 
 
 def rich(**changes: Any) -> dict[str, Any]:

@@ -16,9 +16,9 @@ from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.drivers.ovsdb.bonds import without_link
 from vswitchctl.intent.allocation import claims
-from vswitchctl.model.bond import BondMember, BondState
-from vswitchctl.model.host_device import DeviceUse
-from vswitchctl.model.state import (
+from vswitchctl.model.state.bond import BondMember, BondState
+from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.resources import (
     BondSpec,
     DesiredState,
     Facts,

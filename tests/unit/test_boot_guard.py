@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from vswitchctl.drivers.boot_records import BootRecords
-from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.reconcile.boot_guard import SETTLE_INTERVAL, SHARED_NIC_TIMEOUT, BootGuard
 
 

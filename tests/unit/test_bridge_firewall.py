@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.tracing import bridge_firewall
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.trace import TraceView, Way
+from vswitchctl.model.views.trace import TraceView, Way
 
 
 def topology(host: str) -> Topology:

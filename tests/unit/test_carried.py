@@ -20,7 +20,7 @@ from vswitchctl.drivers.conntrack.select import (
     select_transferable,
     unrenewed,
 )
-from vswitchctl.model.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED, Connection, Ends
+from vswitchctl.model.state.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED, Connection, Ends
 from vswitchctl.pipeline.ip import read_ip
 
 

@@ -18,8 +18,8 @@ from tests.support.samples.observed_nics import (
 )
 from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.wiring import Wiring, compile_wiring
-from vswitchctl.model.domains import ObservedDomains, Vif, VmFacts
-from vswitchctl.model.state import Facts, NetlinkState, ObservedNetlink, TapSpec
+from vswitchctl.model.state.domains import ObservedDomains, Vif, VmFacts
+from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, TapSpec
 
 JOINED = Vif("vnet0", "u-1", "i-1", linux_bridge="vsweb-1 isolated", host_checksum=True, mtu=1500, alone=True)
 

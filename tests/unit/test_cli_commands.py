@@ -22,8 +22,7 @@ from vswitchctl import __version__
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDetail, TopologyDocument
-from vswitchctl.model.views import (
+from vswitchctl.model.views.common import (
     AclLogLine,
     AclRuleView,
     BridgeView,
@@ -37,6 +36,7 @@ from vswitchctl.model.views import (
     TopologyView,
     View,
 )
+from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 
 LISTS: dict[str, type[View]] = {
     "topologies": TopologyView,

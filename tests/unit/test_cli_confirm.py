@@ -16,8 +16,8 @@ from tests.support.api.served_api import Served
 from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.errors import NotFound
-from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.views import OperationState, OperationView, TopologyView
+from vswitchctl.model.views.common import OperationState, OperationView, TopologyView
+from vswitchctl.model.views.topology import TopologyDetail
 
 
 @pytest.fixture

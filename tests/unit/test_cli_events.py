@@ -10,8 +10,8 @@ import pytest
 from tests.support.api.command_line import COMMAND, CommandLine, plain
 from tests.support.api.served_api import DEADLINE, Served
 from vswitchctl.cli.top import Sort, number, ordered
-from vswitchctl.model.events import EventKind, EventView, NewEvent
-from vswitchctl.model.top import TopView
+from vswitchctl.model.views.events import EventKind, EventView, NewEvent
+from vswitchctl.model.views.top import TopView
 
 PLUGGED = NewEvent(EventKind.PORT_PLUGGED, "port p1 was plugged into br-a", "pair", "links/a--b")
 DRIFT = NewEvent(EventKind.DRIFT_FOUND, "nodes/web1 is not as declared any more", "pair", "nodes/web1")

@@ -13,7 +13,7 @@ from tests.support.api.command_line import CommandLine, plain
 from tests.support.api.served_api import Served, served_api
 from tests.support.samples.migration_views import CAME, steps
 from vswitchctl.cli.migrations import STEP_LABELS
-from vswitchctl.model.migrations import MigrationView, Outcome, Step
+from vswitchctl.model.views.migrations import MigrationView, Outcome, Step
 
 STAYED = MigrationView(
     began=datetime(2026, 1, 31, 13, tzinfo=UTC), id="0f3c9a1e", topology="t", entity="nodes/web",

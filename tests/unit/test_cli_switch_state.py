@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.api.command_line import CommandLine, plain
 from tests.support.api.served_api import Served, served_api
-from vswitchctl.model.connection_views import (
+from vswitchctl.model.views.connections import (
     ConnectionQuery,
     ConnectionView,
     EndsView,
@@ -18,7 +18,7 @@ from vswitchctl.model.connection_views import (
     MeterView,
     QueueView,
 )
-from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.views.doctor import FindingView
 
 MAC = MacView(
     topology="t", tenant="red", network="red-web", mac="02:00:00:00:00:01", kind="learned", bridge="br-a",

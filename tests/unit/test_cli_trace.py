@@ -10,7 +10,7 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served
 from vswitchctl.errors import UserError
-from vswitchctl.model.trace import DroppedPacket, Hop, LiveQuery, Stage, TraceRequest, TraceView, Way
+from vswitchctl.model.views.trace import DroppedPacket, Hop, LiveQuery, Stage, TraceRequest, TraceView, Way
 
 
 def view(delivered: bool) -> TraceView:

@@ -15,8 +15,9 @@ from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.trace import Hop
-from vswitchctl.model.verify import (
+from vswitchctl.model.views.common import ImpactView
+from vswitchctl.model.views.trace import Hop
+from vswitchctl.model.views.verify import (
     CounterexampleView,
     DifferenceView,
     IsolationView,
@@ -25,7 +26,6 @@ from vswitchctl.model.verify import (
     VerifyRequest,
     VerifyView,
 )
-from vswitchctl.model.views import ImpactView
 
 HOP = Hop(bridge="br", table="classify", priority=65535, match="ip", words="IPv4 → drop")
 HOLDS = IsolationView(tenant="red", other="blue", status="holds", traces=12, pairs=4)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, served_api
-from vswitchctl.model.vm_views import LibvirtNetworkView, NicRequest, NicView, VmView
+from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
 
 MAC, OTHER = "52:54:00:aa:00:01", "52:54:00:aa:00:02"
 VIEWS = (

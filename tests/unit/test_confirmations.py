@@ -13,8 +13,8 @@ from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.commands import WritePolicyCommand, WriteTopologyCommand
 from vswitchctl.intent.rows import Part, place_rules, to_part, to_stored
 from vswitchctl.intent.tables import CONFIRMATION, MEMBER
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import PolicyChange
-from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology
 
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from vswitchctl.drivers.openflow.conntrack_flush import flush_connection
 from vswitchctl.errors import InternalError
-from vswitchctl.model.conntrack import NUMBERS, Connection, Ends
+from vswitchctl.model.state.conntrack import NUMBERS, Connection, Ends
 from vswitchctl.pipeline.conntrack_text import parse_connection, parse_connections
 
 TCP = (

@@ -19,9 +19,9 @@ from tests.support.api.command_line import CommandLine, plain, terminal
 from tests.support.api.served_api import DEADLINE, Served, topology
 from tests.support.control_characters import ESCAPED, HOSTILE, assert_is_text
 from tests.support.paths import ROOT
-from vswitchctl.model.events import EventKind, NewEvent
-from vswitchctl.model.top import TopView
-from vswitchctl.model.vm_views import VmView
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.top import TopView
+from vswitchctl.model.views.vms import VmView
 from vswitchctl.topology import load
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.reconcile.loop import SETTLE, DeadTunnels
 
 A, B = PortKey("br", "a"), PortKey("br", "b")

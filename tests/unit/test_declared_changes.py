@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.cli.plan_text import change_text
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Tenant, Topology
 from vswitchctl.planning.declared.difference import Declaration, declared_changes
 from vswitchctl.planning.declared.pairing import pair_ordered

@@ -10,7 +10,7 @@ import pytest
 from tests.support.samples.dhcp_site import dhcp_site, routes
 from vswitchctl.errors import Conflict
 from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
-from vswitchctl.model.dhcp import Dhcp
+from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.declared.addresses import address_changes

@@ -15,7 +15,7 @@ from vswitchctl.drivers.dnsmasq.dns_relay import server_failure
 from vswitchctl.drivers.dnsmasq.driver import start_keeper
 from vswitchctl.errors import Conflict
 from vswitchctl.features.dhcp.plan import service_warnings
-from vswitchctl.model.state import Facts, ServiceSpec
+from vswitchctl.model.state.resources import Facts, ServiceSpec
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology import load_text
 from vswitchctl.topology.addresses.automatic import NetworkAddresses

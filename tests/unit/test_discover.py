@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from vswitchctl.compiler.vifs import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains, VifKey
-from vswitchctl.model.state import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState
+from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains, VifKey
+from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState
 from vswitchctl.model.topology import Lan
 from vswitchctl.topology.validate import validate
 from vswitchctl.vms.import_topology import discover

@@ -12,11 +12,10 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.diagnostics.telemetry.derive_events import MOST, derive_events, folded
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.recorder import Recorder
-from vswitchctl.model.domains import Domain, ObservedDomains
-from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.flow import cookie
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.state import (
+from vswitchctl.model.state.domains import Domain, ObservedDomains
+from vswitchctl.model.state.resources import (
     DesiredState,
     NetlinkState,
     ObservedNetlink,
@@ -25,6 +24,7 @@ from vswitchctl.model.state import (
     Owner,
     PortKey,
 )
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.cookies import without_rule
 from vswitchctl.reconcile.drift import Drift, find_drift
 from vswitchctl.reconcile.passes import Delta, Doings, Outcome, Pass

@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.tracing.live_drops import (
 )
 from vswitchctl.diagnostics.tracing.live_filter import LiveFilter
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.trace import LiveQuery
+from vswitchctl.model.views.trace import LiveQuery
 from vswitchctl.pipeline.datapath_text import Megaflow
 from vswitchctl.pipeline.trace_text import Traced, TraceStep
 

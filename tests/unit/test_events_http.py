@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.api.served_api import DEADLINE, Served, http_client
 from vswitchctl.diagnostics.telemetry.journal import KEPT
-from vswitchctl.model.events import EventKind, NewEvent
+from vswitchctl.model.views.events import EventKind, NewEvent
 
 
 def plugged(topology: str = "pair", port: str = "p1") -> NewEvent:

@@ -17,17 +17,17 @@ from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses
 from vswitchctl.diagnostics.doctor.paths import needs_of
 from vswitchctl.model.cluster import ClusterView, MemberView
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.domains import VifKey
-from vswitchctl.model.host_facts import (
+from vswitchctl.model.state.domains import VifKey
+from vswitchctl.model.state.host_facts import (
     BridgeFact,
     DatabaseFacts,
     FileFact,
     ForeignFacts,
     HostFacts,
 )
-from vswitchctl.model.state import Device, Foreign, Owner
+from vswitchctl.model.state.resources import Device, Foreign, Owner
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.settings import Settings
 from vswitchctl.topology.load import load_text
 

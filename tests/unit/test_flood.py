@@ -17,7 +17,7 @@ from openflow_apps.routing import APP as ROUTING
 from tests.support.simulation.flow_tables import BROADCAST, Frame, Switch
 from vswitchctl.model import switch as view
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.decode import describe
 
 OWNER = Owner("t", "networks/n")

@@ -16,7 +16,7 @@ from vswitchctl.drivers.openflow.observed import FlowFailure
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.conntrack.reused_zones import Zones
 from vswitchctl.model.flow import FlowKey, FlowTable, cookie
-from vswitchctl.model.state import DesiredState, Facts, OvsState
+from vswitchctl.model.state.resources import DesiredState, Facts, OvsState
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.zones import zone_uses

@@ -24,9 +24,9 @@ from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.query import FlowQuery
-from vswitchctl.model.state import DesiredState, Facts
-from vswitchctl.model.views import FlowView
+from vswitchctl.model.state.resources import DesiredState, Facts
+from vswitchctl.model.views.common import FlowView
+from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.words import Names, action_words, match_words

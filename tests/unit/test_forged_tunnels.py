@@ -12,7 +12,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import all_running
 from vswitchctl.compiler.compile import Compiler, provisional
 from vswitchctl.model.flow import Flow, table_id
-from vswitchctl.model.state import DesiredState, Device, Facts
+from vswitchctl.model.state.resources import DesiredState, Device, Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import OUTPUT

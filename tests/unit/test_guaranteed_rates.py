@@ -14,8 +14,8 @@ from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.plan import refuse_uplink_queues
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.queue import QueuesSpec, rate_text
-from vswitchctl.model.state import (
+from vswitchctl.model.state.queue import QueuesSpec, rate_text
+from vswitchctl.model.state.resources import (
     DesiredState,
     Facts,
     NetlinkState,

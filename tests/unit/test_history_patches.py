@@ -22,8 +22,8 @@ from vswitchctl.intent.history import (
     undo_of_move,
     unpacked,
 )
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import PolicyChange, Stored
-from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Group, Topology
 
 SOURCES = {

@@ -15,9 +15,9 @@ from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.hosts import Question, Report, StoredHost
 from vswitchctl.model.intent import Intent, Stored, Unconfirmed
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import Status
+from vswitchctl.model.views.common import Status
 from vswitchctl.reconcile.passes import Outcome, Pass
 
 IN_SYNC, FAILED, PENDING, STALE, APPLYING = map(Status, ("in-sync", "failed", "pending", "stale", "applying"))

@@ -6,9 +6,9 @@ from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.diagnostics.verification.impact import impact, impact_view, with_impact
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import DesiredState
+from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import ChangeView, FlowCount, PlanView
+from vswitchctl.model.views.common import ChangeView, FlowCount, PlanView
 
 WEB = rule(protocol="tcp", ports=[80])
 MAIL = rule(protocol="tcp", ports=[25])

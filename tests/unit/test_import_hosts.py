@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.topology import Lan, Topology
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.graph.paths import wires

@@ -68,7 +68,7 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
         from vswitchctl.daemon import main
         from vswitchctl.compiler.compile import compile_topology
         from vswitchctl.model.intent import Stored
-        from vswitchctl.model.state import Facts
+        from vswitchctl.model.state.resources import Facts
         from vswitchctl.model.topology import Topology
         from vswitchctl.pipeline.app import load_apps
         from vswitchctl.topology.validate import validate
@@ -93,7 +93,7 @@ def test_models_are_built_when_they_are_first_used() -> None:
         main.import_fastapi()
         import vswitchctl.daemon.serving
         from fastapi.openapi.models import Contact
-        from vswitchctl.model.views import Problem
+        from vswitchctl.model.views.common import Problem
         assert not (Contact.__pydantic_complete__ or Problem.__pydantic_complete__)
         assert Problem(title="", status=404).status == 404
         assert Problem.__pydantic_complete__

@@ -23,13 +23,13 @@ from vswitchctl.compiler.switch_plan import UNKNOWN
 from vswitchctl.errors import InternalError
 from vswitchctl.intent.allocation import allocate_meters, allocate_rules, allocate_tags, allocate_zones
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.dhcp import Dhcp
-from vswitchctl.model.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.dhcp import Dhcp
+from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.flow import Flow, PartedTable, cookie
 from vswitchctl.model.intent import PolicyChange, Stored
-from vswitchctl.model.limits import Storm
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.state import DesiredState, Facts, Owner, PortKey
+from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
 from vswitchctl.model.switch import Coverage, PortAcl, Switch, SwitchPort
 from vswitchctl.model.topology import AllowedPair, Bridge, EndpointNode, Topology, split_end
 from vswitchctl.pipeline.app import Part, PartedApp, Parts, ReadingApp, load_apps

@@ -18,8 +18,8 @@ from vswitchctl.cli.starter.proposal import propose
 from vswitchctl.cli.starter.request import Request, Template, parse_hosts
 from vswitchctl.cli.starter.templates import render
 from vswitchctl.errors import UserError
-from vswitchctl.model.host_network import HostInterface, HostNetwork, HostRoute
-from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
+from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.notes import policy_notes

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.events import EventFilter, EventKind, EventView, NewEvent
+from vswitchctl.model.views.events import EventFilter, EventKind, EventView, NewEvent
 
 PLUGGED = NewEvent(EventKind.PORT_PLUGGED, "a port was plugged", "t", "links/a--b", {"port": "p"})
 FOUND = NewEvent(EventKind.DRIFT_FOUND, "it drifted", "t", "nodes/a")

@@ -11,7 +11,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import provisional
 from vswitchctl.features.lan.mac_announcements import Entry, LanEntries, LanEntryAnnouncer
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import Facts, ObservedOvs
+from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.passes import Pass

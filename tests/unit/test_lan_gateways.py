@@ -17,9 +17,9 @@ from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.diagnostics.telemetry.derive_events import derive_events
 from vswitchctl.features.lan.gateway_hosts import MAX_ANSWERING, lan_gateways, mark
 from vswitchctl.features.lan.stopped_standbys import stopped
-from vswitchctl.model.events import EventKind
-from vswitchctl.model.state import DesiredState, Facts
+from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.events import EventKind
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.reconcile.passes import Doings, Pass
 from vswitchctl.topology.graph.paths import wires

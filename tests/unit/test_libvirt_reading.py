@@ -16,8 +16,8 @@ from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import connection, reader_pool
 from vswitchctl.drivers.libvirt.domain_reader import is_incoming, read_domain
 from vswitchctl.drivers.libvirt.reader_pool import Readers
-from vswitchctl.model.domains import Domain, ObservedDomains, VifKey
-from vswitchctl.model.state import Facts, OvsPortSpec, PortKey, TapSpec, VifMarks
+from vswitchctl.model.state.domains import Domain, ObservedDomains, VifKey
+from vswitchctl.model.state.resources import Facts, OvsPortSpec, PortKey, TapSpec, VifMarks
 
 
 def test_what_hangs_delays_no_other_and_is_told_later() -> None:

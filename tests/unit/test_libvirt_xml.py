@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.drivers.libvirt import xml
-from vswitchctl.model.domains import DomainInterface
+from vswitchctl.model.state.domains import DomainInterface
 
 MAC = "52:54:00:aa:00:01"
 

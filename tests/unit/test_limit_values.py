@@ -11,7 +11,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.compile import port_limits
 from vswitchctl.intent.allocation import allocate_meters
 from vswitchctl.model.meter import NUMBERS, meter_id
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchNetwork, SwitchPort
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe

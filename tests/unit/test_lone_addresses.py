@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.state import Facts, RouteSpec
+from vswitchctl.model.state.resources import Facts, RouteSpec
 from vswitchctl.topology import Document, TopologyBuilder
 
 

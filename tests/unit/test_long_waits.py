@@ -16,8 +16,8 @@ from vswitchctl.cli.common import client as client_module
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationState, OperationView
+from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.topology import TopologyDocument
 
 DOCUMENT = TopologyDocument.model_validate(document())
 

@@ -8,8 +8,8 @@ from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import PROBE_INTERVAL, findings, probe_mac
 from vswitchctl.features.lan.loops import seen as seen_faults
-from vswitchctl.model.connection_views import MacView
-from vswitchctl.model.events import EventKind
+from vswitchctl.model.views.connections import MacView
+from vswitchctl.model.views.events import EventKind
 
 
 def learned(mac: str = MAC, age: float = 1.0) -> MacView:

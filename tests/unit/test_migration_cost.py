@@ -14,12 +14,12 @@ from tests.support.call_counts import MOST, calls
 from tests.support.samples.many_vms import FEW, HOSTS, MANY, mac, stored
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.migration.machines import Machines
-from vswitchctl.model.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.intent import PolicyChange
 from vswitchctl.model.moves import Arrival, Move
-from vswitchctl.model.placement import placement
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology.queries.current_hosts import Relocation, relocated
 

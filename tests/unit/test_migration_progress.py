@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.samples.libvirt_objects import Answers, domain
 from vswitchctl.drivers.libvirt import migrate
-from vswitchctl.model.vm_views import MigrationRequest
+from vswitchctl.model.views.vms import MigrationRequest
 
 COPYING = {"memory_total": 64, "memory_remaining": 8}
 

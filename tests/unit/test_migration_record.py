@@ -13,10 +13,10 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
 from vswitchctl.migration.history import KEPT, REFUSED, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.conntrack import Connection
-from vswitchctl.model.events import EventKind
-from vswitchctl.model.migrations import Departure, MigrationView, Outcome, Phase, Step
 from vswitchctl.model.moves import Move
+from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.views.events import EventKind
+from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Phase, Step
 
 CONNECTIONS = tuple(Connection("tcp", THERE._replace(source_port=port), BACK) for port in range(5))
 DB = "t", "db"

@@ -10,10 +10,10 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import Seen
 from vswitchctl.features.nat.counters import by_router
 from vswitchctl.features.nat.exhausted_ports import LASTING, ExhaustedPorts
-from vswitchctl.model.counters import BridgeCounts
-from vswitchctl.model.events import EventKind
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
-from vswitchctl.model.state import Owner
+from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.state.counters import BridgeCounts
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.events import EventKind
 from vswitchctl.pipeline.cookies import cookie, shown_rule
 from vswitchctl.topology.load import load_text
 

@@ -11,7 +11,7 @@ from tests.support.samples.nat_pool import POOL
 from tests.support.samples.pipeline_document import lines_of
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.topology.load import load_text
 
 

@@ -13,7 +13,7 @@ from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.nat.hosts import Candidate, host_to_copy, shared_routers
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology.load import load

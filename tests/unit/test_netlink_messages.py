@@ -17,7 +17,7 @@ from pyroute2.netlink.rtnl.nsidmsg import nsidmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vswitchctl.drivers.netlink import message, parse
-from vswitchctl.model.state import ROUTE_PROTOCOL, Owner, RouteSpec
+from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec
 
 HEADER = 16
 OWNER = Owner("t", "links/web1:eth0--br-a")

@@ -13,7 +13,7 @@ from vswitchctl.drivers.netlink.link_events import concerns
 from vswitchctl.drivers.netlink.message import IFLA, LO_INDEX, address, attribute, route
 from vswitchctl.drivers.netlink.parse import Link
 from vswitchctl.drivers.netlink.reader import Assembler, LinkPlace, are_peers
-from vswitchctl.model.state import ROOT, NamespaceSpec, Owner, RouteSpec, VethEnd, VethSpec
+from vswitchctl.model.state.resources import ROOT, NamespaceSpec, Owner, RouteSpec, VethEnd, VethSpec
 
 NODE, LINK = Owner("t", "nodes/web"), Owner("t", "links/web:eth0--br-a")
 HEADER = 16

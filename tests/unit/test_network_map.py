@@ -9,7 +9,7 @@ import pytest
 from tests.support.api.memory_service import MemoryService, Stored
 from vswitchctl.diagnostics.inventory.network_map import network_map
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 
 TRUNK = {"web": 101, "db": 102}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.backoff import LONGEST, BackOff
 
 

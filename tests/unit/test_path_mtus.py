@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.model.flow import table_id
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.pipeline.tables import MTU
 from vswitchctl.topology.graph.mtu import narrow_networks, network_mtus

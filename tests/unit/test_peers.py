@@ -29,8 +29,8 @@ from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.rows import to_part, to_stored
 from vswitchctl.model.hosts import Question, StoredHost
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import AclRuleView, FlowView
+from vswitchctl.model.views.common import AclRuleView, FlowView
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pki.reloading import OfFiles
 from vswitchctl.pki.tokens import TokenService
 

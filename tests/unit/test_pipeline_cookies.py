@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.errors import InternalError
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline import cookies
 
 OWNER = Owner("two-tenants", "interfaces/web1:eth0")

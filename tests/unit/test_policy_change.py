@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.checks import SECTIONS, users
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import PolicyChange, Stored
-from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology.checks.subject import Subject

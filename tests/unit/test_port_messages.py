@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from vswitchctl.drivers.openflow.observed import MalformedReplyError
 from vswitchctl.drivers.openflow.ports import parse_port_stats, parse_port_status
-from vswitchctl.model.counters import PortCounts
+from vswitchctl.model.state.counters import PortCounts
 
 
 def port_status(reason: int = 2, config: int = 0, state: int = 0) -> bytes:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vswitchctl.drivers.ovsdb.port_qos import KEEP_TC, SHAPED, qos_drift
-from vswitchctl.model.state import OWNER_KEY, Owner
+from vswitchctl.model.state.resources import OWNER_KEY, Owner
 
 BRIDGE, PORT = Owner("t", "hosts/hv1"), Owner("t", "links/a--b")
 

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from vswitchctl.drivers.libvirt.migrate import resume_command
-from vswitchctl.model.vm_views import MigrationRequest
+from vswitchctl.model.views.vms import MigrationRequest
 
 pytestmark = pytest.mark.default  # This test needs virsh.
 

@@ -13,10 +13,10 @@ from tests.support.simulation.policies import document, policy
 from vswitchctl.api.check import check
 from vswitchctl.api.document import DocumentParser, FileParser
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.policy import Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import load_text
 

@@ -13,9 +13,17 @@ from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.drivers.netlink.bridge_port import port_settings
 from vswitchctl.errors import Conflict
-from vswitchctl.model.bridge_port import PortVlan, port_vlans, port_words
-from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains, VmFacts
-from vswitchctl.model.state import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState, Owner, TapSpec
+from vswitchctl.model.state.bridge_port import PortVlan, port_vlans, port_words
+from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VmFacts
+from vswitchctl.model.state.resources import (
+    Facts,
+    NetlinkState,
+    ObservedNetlink,
+    ObservedOvs,
+    OvsState,
+    Owner,
+    TapSpec,
+)
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.vm_protection import limits_left_off, machine_warnings, refuse_lost_protection
 

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     DesiredState,
     NamespaceSpec,
     NetlinkState,

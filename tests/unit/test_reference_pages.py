@@ -10,9 +10,9 @@ import pytest
 from tests.support.paths import ROOT
 from vswitchctl.api.app import ROUTES
 from vswitchctl.api.roles import Calls
-from vswitchctl.model.events import EventKind
-from vswitchctl.model.health import Health, PartKind
-from vswitchctl.model.views import Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.events import EventKind
+from vswitchctl.model.views.health import Health, PartKind
 
 
 def table_rows(page: str, title: str) -> list[list[str]]:

@@ -21,9 +21,9 @@ from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.intent.device_claims import Claims, check_claims
 from vswitchctl.intent.rows import to_part
+from vswitchctl.model.document.placement import RemoteSwitch, local_part, placement, remote_switches
 from vswitchctl.model.endpoints import parse_server_address
-from vswitchctl.model.placement import RemoteSwitch, local_part, placement, remote_switches
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     AnsweredGateway,
     DesiredState,
     Foreign,

@@ -11,11 +11,11 @@ from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.derived_macs import derived_mac
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
-from vswitchctl.model.node_change import NodeDocument
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.planning.single_node import node_change

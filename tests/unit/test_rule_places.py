@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.intent.rule_places import STEP, allocate_places
-from vswitchctl.model.policy import MAX_RULES, Rule
+from vswitchctl.model.document.acl import MAX_RULES, Rule
 
 
 def rules(*ports: int) -> tuple[Rule, ...]:

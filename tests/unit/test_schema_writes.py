@@ -14,14 +14,14 @@ from hypothesis import HealthCheck, Phase, given, settings
 from tests.support.api.schema_calls import Asker, Made, operations
 from tests.support.api.served_api import Served, new_app, served_api
 from vswitchctl.api.examples import EXAMPLES, NAME
-from vswitchctl.model.connection_views import ConnectionView, MacView, MeterView, QueueView
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.migrations import MigrationView
-from vswitchctl.model.top import TopView
-from vswitchctl.model.trace import DroppedPacket, TraceView
-from vswitchctl.model.verify import VerifyView
-from vswitchctl.model.views import AclLogLine, AclRuleView, FlowView
-from vswitchctl.model.vm_views import LibvirtNetworkView, VmView
+from vswitchctl.model.views.common import AclLogLine, AclRuleView, FlowView
+from vswitchctl.model.views.connections import ConnectionView, MacView, MeterView, QueueView
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.migrations import MigrationView
+from vswitchctl.model.views.top import TopView
+from vswitchctl.model.views.trace import DroppedPacket, TraceView
+from vswitchctl.model.views.verify import VerifyView
+from vswitchctl.model.views.vms import LibvirtNetworkView, VmView
 
 EXAMPLES_EACH = 30
 """Calls of an operation: some ten seconds for all of them."""

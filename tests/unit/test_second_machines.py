@@ -8,7 +8,7 @@ from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.features.port_security.duplicate_macs import duplicates, findings
-from vswitchctl.model.events import EventKind
+from vswitchctl.model.views.events import EventKind
 
 
 def test_only_a_declared_mac_at_another_port_is_a_second_machine_s() -> None:

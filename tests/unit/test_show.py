@@ -17,10 +17,10 @@ from vswitchctl.cli.show.leases import lease_state
 from vswitchctl.cli.show.nouns import SPELLINGS
 from vswitchctl.diagnostics.inventory.address_use import subnet_views
 from vswitchctl.errors import Conflict
-from vswitchctl.model.health import Blockage, HealthView
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.vm_views import NicView, VmView
+from vswitchctl.model.views.health import Blockage, HealthView
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.vms import NicView, VmView
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare
 from vswitchctl.topology.load import load_text
 

@@ -13,10 +13,10 @@ from vswitchctl.api.check import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.history import document_of, form_of, patched
 from vswitchctl.intent.node_command import undo_of_node
+from vswitchctl.model.document.node_change import NodeChange, NodeDocument, links_at
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.node_change import NodeChange, NodeDocument, links_at
 from vswitchctl.model.topology import EndpointNode, Link, Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.topology.single_node import change_issues
 from vswitchctl.topology.validate import validate

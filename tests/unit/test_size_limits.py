@@ -25,7 +25,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.api.check import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology import load_text
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 

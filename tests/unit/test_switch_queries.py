@@ -18,10 +18,10 @@ from vswitchctl.drivers.conntrack.dump import FEW_ZONES
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import KINDS
-from vswitchctl.model.connection_views import ConnectionQuery, ConnectionView, FlushView, MacQuery
-from vswitchctl.model.conntrack import Connection
 from vswitchctl.model.flow import CountedFlow
-from vswitchctl.model.state import DesiredState, Owner
+from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.resources import DesiredState, Owner
+from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, FlushView, MacQuery
 from vswitchctl.pipeline.actions import load
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import flow

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.model.state import NetlinkState, ObservedNetlink, Owner, TapSpec
+from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, Owner, TapSpec
 from vswitchctl.reconcile.passes import Doings, Pass
 from vswitchctl.reconcile.tap_guard import TapGuard
 

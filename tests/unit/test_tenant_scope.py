@@ -23,10 +23,10 @@ from vswitchctl.api.tenant_scope import Scopes, TenantScope
 from vswitchctl.errors import Forbidden, NotFound
 from vswitchctl.model.access import tenant_name
 from vswitchctl.model.hosts import FOR_TENANT
-from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.trace import FaultView, TraceView
-from vswitchctl.model.views import BridgeView, PortView, Status
+from vswitchctl.model.views.common import BridgeView, PortView, Status
+from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.trace import FaultView, TraceView
 from vswitchctl.topology.queries.tenants import own
 from vswitchctl.topology.validate import validate
 

@@ -7,8 +7,8 @@ from struct import pack
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.openflow.packets import WAITING, PacketIns
-from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.meter import PACKET_IN_SLOT, meter_id, supported_meters
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
 
 SECONDS = 60

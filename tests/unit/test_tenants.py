@@ -5,9 +5,9 @@ from __future__ import annotations
 from vswitchctl.diagnostics.inventory.tenants import layouts, owned_by_tenants, tenant_views
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.memo import Latest
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import Status
+from vswitchctl.model.views.common import Status
 from vswitchctl.reconcile.passes import Outcome, Pass
 
 SITE = Topology.model_validate(

@@ -7,10 +7,10 @@ from typing import Any
 
 from tests.support.simulation.compiled import allocated
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.events import EventFilter
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.events import EventFilter
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.writer import TopologyWriter
 
 

@@ -7,9 +7,9 @@ from pydantic import ValidationError
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import names_of
-from vswitchctl.model.state import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.trace import SwitchCommand
-from vswitchctl.model.views import BridgeView, PortView, Status
+from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.views.common import BridgeView, PortView, Status
+from vswitchctl.model.views.trace import SwitchCommand
 
 FLOW = "icmp,in_port=1,nw_src=10.0.0.1"
 

@@ -15,11 +15,11 @@ from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.features.nat.trace import Translation
-from vswitchctl.model.health import Blockage, Health, HealthView
+from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.nat import FLOATING_RULE, SOURCE_RULE
-from vswitchctl.model.state import Owner, PortKey
+from vswitchctl.model.state.resources import Owner, PortKey
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import NAT_OUT, OUTPUT, ROUTE

@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.packet_fields import headers_of
 from vswitchctl.diagnostics.tracing.entry import find_sender
 from vswitchctl.diagnostics.tracing.packet import OUTSIDE, first_packet, in_network
 from vswitchctl.errors import UserError
-from vswitchctl.model.trace import TraceRequest
+from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.trace_text import flow_text
 
 A, B = "02:00:00:00:00:01", "02:00:00:00:00:02"

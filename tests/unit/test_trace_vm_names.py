@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
-from vswitchctl.model.state import OvsPortSpec, Owner, PortKey
+from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology.members import with_members
 

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from vswitchctl.diagnostics.doctor import findings
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import DatabaseFacts, Echo, HostFacts, KernelFacts, SwitchFacts
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import Device
+from vswitchctl.model.state.host_facts import DatabaseFacts, Echo, HostFacts, KernelFacts, SwitchFacts
+from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.doctor import FindingView
 
 ETH1 = Device(tap=False, mac="02:00:00:00:00:01", mtu=1500, up=True, addresses=frozenset({"192.0.2.1/24"}))
 ANSWERS, SILENT = Echo(answers=True, whole=True), Echo(answers=False, whole=False)

@@ -15,14 +15,14 @@ from vswitchctl.features.lan.health import judge_bond, judge_uplink
 from vswitchctl.features.lan.health_vlans import MAX_PEERS, judge_vlans, select_paths
 from vswitchctl.features.lan.peer_readiness import peer_state
 from vswitchctl.features.tunnels.health import TunnelGroup, judge_tunnels
-from vswitchctl.model.bond import BondMember, BondState
-from vswitchctl.model.health import Blockage
-from vswitchctl.model.host_facts import Echo
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.link_state import LinkState
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.bond import BondMember, BondState
+from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import PartView, Problem
+from vswitchctl.model.views.common import PartView, Problem
+from vswitchctl.model.views.health import Blockage
 
 UP, NO_CARRIER = LinkState.UP, LinkState.NO_CARRIER
 

@@ -12,10 +12,10 @@ import pytest
 from vswitchctl.compiler.compile import Compiler, compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.errors import Conflict
-from vswitchctl.model.host_device import DeviceUse, host_port_peer
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.plan import Action, Kind
-from vswitchctl.model.state import (
+from vswitchctl.model.state.host_device import DeviceUse, host_port_peer
+from vswitchctl.model.state.resources import (
     Facts,
     HostPortSpec,
     NetlinkState,

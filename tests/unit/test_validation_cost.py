@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.support.call_counts import MOST, calls
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import Finding, validate
 from vswitchctl.topology.validate import validate_edit

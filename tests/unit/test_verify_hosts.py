@@ -16,8 +16,8 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
-from vswitchctl.model.views import BridgeView, Status
+from vswitchctl.model.views.common import BridgeView, Status
+from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 
 SECONDS = 30
 """Until somebody who is waited for counts as missing."""

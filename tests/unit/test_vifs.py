@@ -21,8 +21,8 @@ from tests.support.samples.observed_nics import (
 )
 from vswitchctl.compiler.vifs import ENFORCEABLE, unexplained, vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
-from vswitchctl.model.state import (
+from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
+from vswitchctl.model.state.resources import (
     Facts,
     NetlinkState,
     OvsPortSpec,

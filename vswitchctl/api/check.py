@@ -17,9 +17,9 @@ from vswitchctl.features.acl.checks import concerned
 from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.noun_views import AclCostView, DocumentFindingView, Draft, ValidationView
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.entities import AclCostView, DocumentFindingView, Draft, ValidationView
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, place_in, place_of_source
 from vswitchctl.topology.loading.plain_data import load_data

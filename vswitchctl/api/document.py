@@ -18,7 +18,7 @@ from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode

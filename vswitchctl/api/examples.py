@@ -13,21 +13,21 @@ from pydantic import BaseModel
 from vswitchctl.api.object_examples import OBJECT_EXAMPLES
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
-from vswitchctl.model import connection_views as connections
-from vswitchctl.model import noun_views as nouns
-from vswitchctl.model import topology_views, trace, verify, views
-from vswitchctl.model import vm_views as vms
 from vswitchctl.model.access import CreatedToken, NewToken, Role, TokenView
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.events import EventKind, EventView, HostEventView
-from vswitchctl.model.health import Blockage, Health, HealthView
-from vswitchctl.model.map_views import MapLink, MapNode, NetworkMap
-from vswitchctl.model.migrations import MigrationView, Outcome, Step, StepView
-from vswitchctl.model.plan_views import DeclaredChange, DeclaredPlan, FieldChange, TrafficChange
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.status import StatusView
-from vswitchctl.model.top import TopView
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router, RouterRoute, Topology
+from vswitchctl.model.views import common as views
+from vswitchctl.model.views import connections, trace, verify, vms
+from vswitchctl.model.views import entities as nouns
+from vswitchctl.model.views import topology as topology_views
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.events import EventKind, EventView, HostEventView
+from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.views.map import MapLink, MapNode, NetworkMap
+from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
+from vswitchctl.model.views.plan import DeclaredChange, DeclaredPlan, FieldChange, TrafficChange
+from vswitchctl.model.views.status import StatusView
+from vswitchctl.model.views.top import TopView
 
 NAME: Final = "web"
 

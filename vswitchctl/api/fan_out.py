@@ -21,7 +21,7 @@ from vswitchctl.api.access import caller_of
 from vswitchctl.cluster.api_errors import UNREACHABLE, Reply
 from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlError
 from vswitchctl.model.hosts import Question, StoredHost
-from vswitchctl.model.views import Counted, OnHost, View
+from vswitchctl.model.views.common import Counted, OnHost, View
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled
 

@@ -29,8 +29,8 @@ from vswitchctl.features.port_security.duplicate_macs import findings
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.migration.outgoing import ConnectionSender
 from vswitchctl.migration.start import MigrationStarter
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.health import is_switch_stopped
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import is_switch_stopped
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.node_check import NodeCheck

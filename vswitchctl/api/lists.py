@@ -27,7 +27,7 @@ from vswitchctl.api.fan_out import HEADER, Elsewhere, unreachable
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.cluster.api_errors import UNREACHABLE
 from vswitchctl.errors import NotFound, UserError, VswitchctlError
-from vswitchctl.model.views import OnHost, View
+from vswitchctl.model.views.common import OnHost, View
 
 NDJSON: Final = "application/x-ndjson"
 

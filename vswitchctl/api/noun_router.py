@@ -16,7 +16,7 @@ from starlette.routing import compile_path
 
 from vswitchctl.api.access import PREFIX, confirm
 from vswitchctl.api.lists import LINK, listed
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
 
 PROBLEMS: Final[dict[int | str, dict[str, Any]]] = {
     "default": {"model": Problem, "description": "An error, described as an RFC 9457 problem document."}

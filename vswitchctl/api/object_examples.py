@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from vswitchctl.model import object_views as objects
 from vswitchctl.model.topology import PortGroup
-from vswitchctl.model.views import Status, View
+from vswitchctl.model.views import objects
+from vswitchctl.model.views.common import Status, View
 
 MAC: Final = "02:f7:6b:a0:cd:0e"
 

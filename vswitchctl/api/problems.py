@@ -24,7 +24,7 @@ from vswitchctl.errors import (
     VswitchctlError,
 )
 from vswitchctl.model.access import Caller
-from vswitchctl.model.views import OperationView, Problem
+from vswitchctl.model.views.common import OperationView, Problem
 from vswitchctl.plurals import counted
 
 MEDIA_TYPE = "application/problem+json"

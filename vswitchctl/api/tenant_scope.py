@@ -23,15 +23,15 @@ from vswitchctl.errors import Forbidden, NotFound, Unreachable
 from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.memo import Latest
 from vswitchctl.model.access import TenantName
-from vswitchctl.model.connection_views import ConnectionQuery, MacQuery
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.noun_views import RouterView
-from vswitchctl.model.query import FlowQuery
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.trace import FaultView, TraceRequest, TraceView, Way
-from vswitchctl.model.views import AclLogLine, FlowView, TenantView, TopologyView, View
-from vswitchctl.model.vm_views import VmView
+from vswitchctl.model.views.common import AclLogLine, FlowView, TenantView, TopologyView, View
+from vswitchctl.model.views.connections import ConnectionQuery, MacQuery
+from vswitchctl.model.views.entities import RouterView
+from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.topology import TopologyDetail
+from vswitchctl.model.views.trace import FaultView, TraceRequest, TraceView, Way
+from vswitchctl.model.views.vms import VmView
 from vswitchctl.topology.queries.tenants import Own, own
 
 HIDDEN_FAULT = FaultView(

@@ -5,8 +5,8 @@ A function that returns None hides the whole view. `TenantScope.reduced` calls t
 
 from __future__ import annotations
 
-from vswitchctl.model.noun_views import RouterView
-from vswitchctl.model.object_views import AddressView, InterfaceView, NatView, NodeView, RouteView
+from vswitchctl.model.views.entities import RouterView
+from vswitchctl.model.views.objects import AddressView, InterfaceView, NatView, NodeView, RouteView
 from vswitchctl.topology.queries.tenants import Own
 
 

@@ -19,7 +19,7 @@ from vswitchctl.cli.plan import VerboseOption
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
     from vswitchctl.model.intent import PolicyChange
-    from vswitchctl.model.views import PlanView
+    from vswitchctl.model.views.common import PlanView
 
 Section = Literal["acls", "groups"]
 

@@ -17,8 +17,8 @@ from vswitchctl.errors import NotFound
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.noun_views import GenerationView
-    from vswitchctl.model.views import OperationView, TopologyView
+    from vswitchctl.model.views.common import OperationView, TopologyView
+    from vswitchctl.model.views.entities import GenerationView
 
 
 def register(app: typer.Typer) -> None:
@@ -49,7 +49,7 @@ def confirm(
 
 def _confirmed(client: Client, name: str) -> GenerationView:
     """Confirm the change; returns the generation that stays."""
-    from vswitchctl.model.noun_views import GenerationView
+    from vswitchctl.model.views.entities import GenerationView
 
     return client.one("POST", f"/topologies/{context.part(name)}:confirm", GenerationView)
 

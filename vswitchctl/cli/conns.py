@@ -20,7 +20,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.model.connection_views import ConnectionView, EndsView
+    from vswitchctl.model.views.connections import ConnectionView, EndsView
 
 COLUMNS = ("INTERFACE", "", "CONNECTION", "STATE", "EXPIRES", "ACLS")
 
@@ -81,7 +81,7 @@ def conns(
 
     Connections are tracked only for interfaces that have ACLs or are behind NAT.
     """
-    from vswitchctl.model.connection_views import ConnectionView, FlushView
+    from vswitchctl.model.views.connections import ConnectionView, FlushView
 
     query = {
         "interface": interface, "topology": topology, "tenant": tenant, "network": network,

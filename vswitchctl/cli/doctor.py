@@ -15,7 +15,7 @@ from vswitchctl.plurals import counted
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from vswitchctl.model.doctor_views import FindingView
+    from vswitchctl.model.views.doctor import FindingView
 
 COLUMNS = ("", "AREA", "CHECK", "FOUND")
 
@@ -44,7 +44,7 @@ def doctor(
 
 
 def _findings(ctx: typer.Context) -> tuple[FindingView, ...]:
-    from vswitchctl.model.doctor_views import FindingView
+    from vswitchctl.model.views.doctor import FindingView
 
     try:
         with context.client(ctx) as client:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rich.console import Console
     from rich.text import Text
 
-    from vswitchctl.model.events import EventView
+    from vswitchctl.model.views.events import EventView
 
 STYLES = {
     "plugged": "green", "made": "green", "up": "green", "connected": "green",
@@ -64,7 +64,7 @@ def events(
 
     With --follow --json, each event is a JSON document on a line of its own.
     """
-    from vswitchctl.model.events import EventView
+    from vswitchctl.model.views.events import EventView
 
     given: dict[str, Any] = {"kind": kind, "topology": topology, "entity": entity}
     query = {name: value for name, value in given.items() if value}

@@ -16,7 +16,7 @@ from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.model.noun_views import GenerationView
+    from vswitchctl.model.views.entities import GenerationView
 
 COLUMNS = ("GENERATION", "WHEN", "KIND", "BY", "SUMMARY")
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from vswitchctl.lab.lab import Lab, Report
     from vswitchctl.lab.plan import LabPlan
     from vswitchctl.lab.views import LabFault, LabView
-    from vswitchctl.model.topology_views import TopologyDocument
+    from vswitchctl.model.views.topology import TopologyDocument
 
 FaultName = Literal["link", "mgmt", "uplink", "host", "daemon", "ovs", "db", "libvirt"]
 
@@ -109,7 +109,7 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
     """Apply by the first host's daemon, which waits for all. Raises ApplyError."""
     from vswitchctl.cli.common.client import Client
     from vswitchctl.lab.lab import API_SOCKET
-    from vswitchctl.model.views import OperationState
+    from vswitchctl.model.views.common import OperationState
 
     first = lab.plan.hosts[0]
     report(first.name, "apply")

@@ -42,7 +42,7 @@ def macs(
     The table contains the addresses that a topology declares, the addresses that the switch has learned, and
     the addresses that port security has refused.
     """
-    from vswitchctl.model.connection_views import MacView
+    from vswitchctl.model.views.connections import MacView
 
     query = {
         "mac": mac, "topology": topology, "tenant": tenant, "network": network, "bridge": bridge,

@@ -13,8 +13,8 @@ from vswitchctl.cli.common.output import console, print_json, print_views
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from vswitchctl.model.connection_views import MeterView, QueueView
-    from vswitchctl.model.views import OnHost
+    from vswitchctl.model.views.common import OnHost
+    from vswitchctl.model.views.connections import MeterView, QueueView
 
 METERS = ("BRIDGE", "METER", "FOR", "LIMIT", "BURST", "PACKETS", "DROPPED", "SOURCE")
 QUEUES = ("BRIDGE", "PORT", "QOS", "QUEUE", "FOR", "SETTINGS", "PACKETS", "BYTES", "OWNER")
@@ -37,7 +37,7 @@ def meters(
     json: JsonOption = False,
 ) -> None:
     """List the rate limits (meters) or QoS queues with their counters."""
-    from vswitchctl.model.connection_views import MeterView, QueueView
+    from vswitchctl.model.views.connections import MeterView, QueueView
 
     with context.client(ctx) as client:
         if queues:

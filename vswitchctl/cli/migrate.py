@@ -15,7 +15,7 @@ from vswitchctl.cli.common.output import console, print_json, print_table, print
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
-    from vswitchctl.model.vm_views import EvacuationProgress, MigrationProgress
+    from vswitchctl.model.views.vms import EvacuationProgress, MigrationProgress
 
 MIB = 2**20
 
@@ -128,7 +128,7 @@ def migrate(
     interfaces, ACLs, rate limits and connections move to the destination host. The processes in the namespace
     do not move.
     """
-    from vswitchctl.model.vm_views import MigrationRequest
+    from vswitchctl.model.views.vms import MigrationRequest
 
     request = MigrationRequest(
         to=to, uri=uri, transfer=transfer, tunnelled=tunnelled, tls=tls,
@@ -193,7 +193,7 @@ def evacuate(
 
     The exit code is 1 if a VM could not be migrated.
     """
-    from vswitchctl.model.vm_views import EvacuationRequest
+    from vswitchctl.model.views.vms import EvacuationRequest
 
     request = EvacuationRequest(
         to=tuple(to or ()), parallel=parallel, tunnelled=tunnelled, tls=tls,

@@ -14,7 +14,7 @@ from vswitchctl.cli.common.output import print_json, print_table, print_text
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from vswitchctl.model.migrations import MigrationView
+    from vswitchctl.model.views.migrations import MigrationView
 
 COLUMNS = ("ID", "BEGAN", "VM", "FROM", "TO", "OUTCOME", "TOOK", "CONNECTIONS")
 STEP_COLUMNS = ("PHASE", "STEP", "AFTER", "")
@@ -60,7 +60,7 @@ def migrations(
     The list of migrations is sorted from newest to oldest. The list also includes migrations that were
     started by other tools, such as virsh.
     """
-    from vswitchctl.model.migrations import MigrationView
+    from vswitchctl.model.views.migrations import MigrationView
 
     with context.client(ctx) as client:
         if migration is None:

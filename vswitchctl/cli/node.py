@@ -16,8 +16,8 @@ from vswitchctl.cli.common.output import print_document, print_json, print_text
 from vswitchctl.cli.plan import CHANGES, VerboseOption, show_plan
 
 if TYPE_CHECKING:
-    from vswitchctl.model.node_change import NodeDocument
-    from vswitchctl.model.views import PlanView
+    from vswitchctl.model.document.node_change import NodeDocument
+    from vswitchctl.model.views.common import PlanView
 
 TopologyArgument = Annotated[
     str,

@@ -22,7 +22,7 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.errors import Conflict, UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.model.host_facts import CertificateFact
+    from vswitchctl.model.state.host_facts import CertificateFact
     from vswitchctl.pki.authority import Issued
 
 STDOUT = Path("-")

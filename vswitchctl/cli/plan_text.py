@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.model.plan_views import (
+    from vswitchctl.model.views.plan import (
         AddressChange,
         DeclaredChange,
         FieldChange,

@@ -15,7 +15,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.model.status import PartCount, ProblemView, StatusView
+    from vswitchctl.model.views.status import PartCount, ProblemView, StatusView
 
 MAX_PROBLEMS: Final = 8
 MAX_LISTED: Final = 3
@@ -54,7 +54,7 @@ def status(ctx: typer.Context, host: complete.HostOption = None, json: JsonOptio
 
 
 def _read_status(ctx: typer.Context) -> StatusView:
-    from vswitchctl.model.status import ProblemView, StatusView
+    from vswitchctl.model.views.status import ProblemView, StatusView
 
     try:
         with context.client(ctx) as client:

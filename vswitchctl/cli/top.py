@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rich.table import Table
 
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.top import TopBy, TopView
+    from vswitchctl.model.views.top import TopBy, TopView
 
 
 class By(StrEnum):
@@ -90,7 +90,7 @@ def top(
 
 def _readings(client: Client, by: TopBy, sort: Sort, interval: float) -> Iterator[tuple[TopView, ...]]:
     from vswitchctl.cli.reconnect import Reconnect
-    from vswitchctl.model.top import TopView
+    from vswitchctl.model.views.top import TopView
 
     reconnect = Reconnect()
     while True:

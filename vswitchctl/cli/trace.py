@@ -14,7 +14,7 @@ from vswitchctl.cli.trace_text import print_flows, print_stages
 from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
-    from vswitchctl.model.trace import LiveQuery, Protocol
+    from vswitchctl.model.views.trace import LiveQuery, Protocol
 
 
 def _port_option(protocol: str) -> Any:
@@ -171,7 +171,7 @@ def trace(
     cause the loss of the packet or its reply. An example of a network fault is an uplink that has no carrier.
     With --live, the exit code is 2 if any packet was dropped.
     """
-    from vswitchctl.model.trace import TraceRequest, TraceView
+    from vswitchctl.model.views.trace import TraceRequest, TraceView
 
     if live:
         watch(ctx, _live_query(ctx, source, to, packet), json, host)
@@ -227,7 +227,7 @@ OF_ONE_PACKET = (
 
 
 def _live_query(ctx: typer.Context, source: str | None, to: str | None, packet: str) -> LiveQuery:
-    from vswitchctl.model.trace import LIVE_SECONDS, LiveQuery
+    from vswitchctl.model.views.trace import LIVE_SECONDS, LiveQuery
 
     if any(ctx.params[name] not in (None, False, "") for name in OF_ONE_PACKET):
         raise UserError(

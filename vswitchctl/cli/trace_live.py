@@ -15,7 +15,7 @@ from vswitchctl.plurals import counted
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from vswitchctl.model.trace import DroppedPacket, LiveQuery
+    from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
 BLOCKED = 2
 """Exit code where a packet does not arrive, or its answer does not."""
@@ -31,7 +31,7 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
 
     Raise Exit with code 2 if a packet was dropped.
     """
-    from vswitchctl.model.trace import DroppedPacket
+    from vswitchctl.model.views.trace import DroppedPacket
 
     with context.client(ctx, host) as client:
         found = client.stream("GET", "/trace/live", DroppedPacket, **query.model_dump())

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from vswitchctl.cli.common.output import print_lines, print_table, print_text
 
 if TYPE_CHECKING:
-    from vswitchctl.model.trace import Hop, Stage, TraceView, Way
+    from vswitchctl.model.views.trace import Hop, Stage, TraceView, Way
 
 COLUMNS: Final = ("", "BRIDGE", "TABLE", "FLOW", "FOR")
 

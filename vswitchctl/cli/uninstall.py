@@ -21,7 +21,7 @@ from vswitchctl.drivers.boot_records import BootRecords
 from vswitchctl.drivers.host_ports import moved_devices
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.errors import ApplyError, UserError, VswitchctlError
-from vswitchctl.model.host_device import host_port
+from vswitchctl.model.state.host_device import host_port
 from vswitchctl.settings import Settings
 
 

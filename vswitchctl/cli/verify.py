@@ -9,11 +9,11 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, error_line, print_json, warning_line
-from vswitchctl.model.query import MOST_QUESTIONS
+from vswitchctl.model.views.flow_query import MOST_QUESTIONS
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.verify import VerifyRequest, VerifyView
+    from vswitchctl.model.views.verify import VerifyRequest, VerifyView
 
 MOST_DIFFERENCES = 40
 
@@ -72,7 +72,7 @@ def verify(
     """
     from vswitchctl.cli.plan_text import first_lines
     from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view
-    from vswitchctl.model.verify import VerifyRequest
+    from vswitchctl.model.views.verify import VerifyRequest
 
     request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
     with context.client(ctx) as client:
@@ -124,7 +124,7 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 
     A trace shows only the port, so this function gets the mirrors from doctor.
     """
-    from vswitchctl.model.doctor_views import FindingView
+    from vswitchctl.model.views.doctor import FindingView
 
     return [
         f"{finding.found}. {finding.remedy}"

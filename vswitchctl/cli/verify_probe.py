@@ -11,9 +11,9 @@ from vswitchctl.diagnostics.verification.probe_traffic import Ask, Heard, asks, 
 from vswitchctl.diagnostics.verification.sample import SampledPacket, chosen
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
-from vswitchctl.model.placement import HOME, placement
+from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.topology import Namespace, Topology, split_end
-from vswitchctl.model.verify import DifferenceView, ProbeView
+from vswitchctl.model.views.verify import DifferenceView, ProbeView
 from vswitchctl.topology.queries.traffic_classes import ICMP, ICMPV6, Traffic
 
 if TYPE_CHECKING:

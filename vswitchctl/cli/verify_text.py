@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import Why
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.model.verify import (
+    from vswitchctl.model.views.verify import (
         BlockedView,
         CellView,
         DifferenceView,

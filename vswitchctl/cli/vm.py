@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from rich.text import Text
 
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.health import HealthView
-    from vswitchctl.model.vm_views import NicView, VmView
+    from vswitchctl.model.views.health import HealthView
+    from vswitchctl.model.views.vms import NicView, VmView
 
     NicHealth = Mapping[tuple[str, str, str], HealthView]
 
@@ -63,7 +63,7 @@ def choose(ctx: typer.Context) -> None:
 @vm_app.command("list")
 def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOption = False) -> None:
     """List the VMs and their NICs, with network, status, health and addresses."""
-    from vswitchctl.model.vm_views import VmView
+    from vswitchctl.model.views.vms import VmView
 
     with context.client(ctx) as client:
         views = client.list("/vms", VmView)
@@ -82,7 +82,7 @@ def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
 def _read_health(client: Client) -> NicHealth:
     """Return the health of the VM interfaces by host, topology and entity."""
     from vswitchctl.errors import NotFound
-    from vswitchctl.model.health import HealthView
+    from vswitchctl.model.views.health import HealthView
 
     try:
         parts = client.list("/health", HealthView, kind="vm-interface")
@@ -127,7 +127,7 @@ def networks(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
 
     The list includes the Linux bridges that belong neither to libvirt nor to a topology.
     """
-    from vswitchctl.model.vm_views import LibvirtNetworkView
+    from vswitchctl.model.views.vms import LibvirtNetworkView
 
     with context.client(ctx) as client:
         views = client.list("/vms:networks", LibvirtNetworkView)
@@ -157,7 +157,7 @@ def attach(
     from pydantic import ValidationError
 
     from vswitchctl.errors import UserError
-    from vswitchctl.model.vm_views import NicRequest
+    from vswitchctl.model.views.vms import NicRequest
 
     try:
         request = NicRequest(mac=mac, model=model, config=config)

@@ -21,7 +21,7 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
 
 _ERRORS: dict[str, type[VswitchctlError]] = {
     "not-found": NotFound,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from vswitchctl.errors import NotFound, VswitchctlError
-from vswitchctl.model.health import Health, HealthView, host_cause
+from vswitchctl.model.views.health import Health, HealthView, host_cause
 
 
 def silent_host(host: str, error: VswitchctlError) -> HealthView:

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from vswitchctl.model.domains import Vif
-from vswitchctl.model.state import ROOT, LinuxBridgeSpec, Owner, VethEnd, VethSpec
+from vswitchctl.model.state.domains import Vif
+from vswitchctl.model.state.resources import ROOT, LinuxBridgeSpec, Owner, VethEnd, VethSpec
 from vswitchctl.model.topology import device_name
 
 

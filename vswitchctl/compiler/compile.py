@@ -30,12 +30,12 @@ from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler
 from vswitchctl.features.tunnels.forged_packets import HostTunnels, host_tunnels, tunnel_guards
 from vswitchctl.features.tunnels.underlay_errors import find_culprit
 from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.meter import Meter
-from vswitchctl.model.placement import local_part
 from vswitchctl.model.rule_places import Places
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     AnsweredGateway,
     DesiredState,
     Facts,

@@ -11,7 +11,7 @@ from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AllowedSource, PortSecurity, Prefix
 from vswitchctl.model.topology import Interface, Topology
 

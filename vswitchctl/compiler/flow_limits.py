@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
-from vswitchctl.model.nat import Forward
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.nat import Forward
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Bridge, Topology, split_end
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.graph.paths import wires

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.compiler.endpoints import End, allows_strangers, host_range, mac_number
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Namespace, Node, Topology, Vm
 
 

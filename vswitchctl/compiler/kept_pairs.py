@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from vswitchctl.model.state import OvsPortSpec, PortKey, VethSpec
+from vswitchctl.model.state.resources import OvsPortSpec, PortKey, VethSpec
 from vswitchctl.model.topology import Link, Node, split_end
 
 

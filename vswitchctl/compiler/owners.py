@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 
 from vswitchctl.model.rule_places import NO_PLACES, Places
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.cookies import owners_of
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from vswitchctl.model.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.topology import Bridge, Topology, Vm, split_end
 
 UNPLUGGED = (

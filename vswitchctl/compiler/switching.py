@@ -19,7 +19,7 @@ from vswitchctl.features.nat.compile import hops_by_router, outer_hops
 from vswitchctl.features.routing.compile import OutsideHop, outside_hops
 from vswitchctl.features.routing.compile_next_hop_probes import NextHopProbes
 from vswitchctl.memo import Latest
-from vswitchctl.model.state import Facts, PortKey
+from vswitchctl.model.state.resources import Facts, PortKey
 from vswitchctl.model.switch import (
     SERVICE,
     Coverage,

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
-from vswitchctl.model.host_device import DeviceUse, host_port
-from vswitchctl.model.state import ObservedOvs
+from vswitchctl.model.state.host_device import DeviceUse, host_port
+from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.topology import Uplink
 
 MANUAL: Final = "docs/how-to/connect-the-host.md in the manual"

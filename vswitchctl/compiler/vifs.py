@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from vswitchctl.model.bridge_port import ISOLATED
-from vswitchctl.model.domains import (
+from vswitchctl.model.members import is_ours, libvirt_name
+from vswitchctl.model.state.bridge_port import ISOLATED
+from vswitchctl.model.state.domains import (
     BYPASSES,
     DEFAULT_MTU,
     Domain,
@@ -16,8 +17,7 @@ from vswitchctl.model.domains import (
     VifKey,
     VmFacts,
 )
-from vswitchctl.model.members import is_ours, libvirt_name
-from vswitchctl.model.state import ObservedNetlink, ObservedOvs
+from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 

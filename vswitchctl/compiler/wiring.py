@@ -21,11 +21,12 @@ from vswitchctl.features.lan.compile import heartbeat_end, heartbeats
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.tunnels.compile import Tunnel, tunnel_ends_of, tunnels
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.document.placement import HOME, local_part
+from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.endpoints import parse_server_address
-from vswitchctl.model.host_device import DeviceUse, host_port, host_port_peer
-from vswitchctl.model.placement import HOME, local_part
-from vswitchctl.model.state import (
+from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.host_device import DeviceUse, host_port, host_port_peer
+from vswitchctl.model.state.resources import (
     ROOT,
     Device,
     Facts,
@@ -62,7 +63,6 @@ from vswitchctl.model.topology import (
     link_name,
     split_end,
 )
-from vswitchctl.model.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.topology.graph.mtu import longest, network_mtus, too_long
 from vswitchctl.topology.queries.current_hosts import expected
 from vswitchctl.topology.queries.dhcp import service_addresses

@@ -12,8 +12,8 @@ from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.errors import UserError
-from vswitchctl.model.host_protection import ForeignDevices
-from vswitchctl.model.state import NetlinkState, ObservedOvs, OvsState
+from vswitchctl.model.state.host_protection import ForeignDevices
+from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
 from vswitchctl.reconcile.plan import plan_wiring
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled

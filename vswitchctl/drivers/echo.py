@@ -12,7 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from ipaddress import ip_address
 from typing import Final
 
-from vswitchctl.model.host_facts import Echo
+from vswitchctl.model.state.host_facts import Echo
 from vswitchctl.time_scale import scaled
 
 ECHO_TIMEOUT: Final = scaled(1.0)

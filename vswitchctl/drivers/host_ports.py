@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vswitchctl.model.host_device import host_port
-from vswitchctl.model.state import parse_alias
+from vswitchctl.model.state.host_device import host_port
+from vswitchctl.model.state.resources import parse_alias
 
 
 def moved_devices() -> list[str]:

@@ -64,7 +64,7 @@ from vswitchctl.intent.tables import ACL, APPLIED, TOPOLOGY, Value
 from vswitchctl.model.api_user import ACTING
 from vswitchctl.model.intent import GenerationKind, PolicyChange, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology, count_of
-from vswitchctl.model.views import Status
+from vswitchctl.model.views.common import Status
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.sharing import shares_layout
 from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes

@@ -8,7 +8,7 @@ from vswitchctl.errors import Conflict
 from vswitchctl.intent.allocation import claims
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.tables import CLAIMS
-from vswitchctl.model.placement import HOME, UDP_PORTS
+from vswitchctl.model.document.placement import HOME, UDP_PORTS
 from vswitchctl.model.topology import Topology
 
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from pydantic import ValidationError
 
 from vswitchctl.intent.tables import DEPARTURE, MIGRATION
-from vswitchctl.model.migrations import Departure, MigrationView
+from vswitchctl.model.views.migrations import Departure, MigrationView
 
 
 class MigrationRows(NamedTuple):

@@ -19,8 +19,8 @@ from vswitchctl.intent.own_rows import members
 from vswitchctl.intent.past import Step, added
 from vswitchctl.intent.replica import Replica
 from vswitchctl.model.api_user import ACTING
+from vswitchctl.model.document.node_change import NodeChange, entities_at, links_at
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.node_change import NodeChange, entities_at, links_at
 from vswitchctl.model.topology import Topology
 
 MakeChange = Callable[[Stored], NodeChange]

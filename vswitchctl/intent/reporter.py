@@ -10,7 +10,7 @@ from functools import partial
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.migrations import Departure, MigrationView
+from vswitchctl.model.views.migrations import Departure, MigrationView
 
 LOG = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 from itertools import pairwise
 
-from vswitchctl.model.policy import MAX_RULES, Rule
+from vswitchctl.model.document.acl import MAX_RULES, Rule
 from vswitchctl.model.rule_places import Acls, Places, places_in
 
 STEP = 16

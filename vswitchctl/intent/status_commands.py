@@ -15,7 +15,7 @@ from vswitchctl.intent.commands import assign
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.tables import APPLIED, HOST, SAID_BY_HOSTS, Value
-from vswitchctl.model.views import Status
+from vswitchctl.model.views.common import Status
 from vswitchctl.topology.nearest import one_of
 
 

@@ -14,9 +14,9 @@ from typing import Any, Final, Literal
 
 from pydantic import BaseModel
 
-from vswitchctl.model.limits import BothWays
-from vswitchctl.model.nat import Forward
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.nat import Forward
+from vswitchctl.model.document.qos import BothWays
 from vswitchctl.model.topology import (
     LEARN_LIMIT,
     MAC_AGEING,

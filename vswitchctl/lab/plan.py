@@ -11,7 +11,7 @@ from typing import Any, Final
 import networkx as nx
 
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Host, Topology, Uplink
 from vswitchctl.topology.graph.paths import wires
 

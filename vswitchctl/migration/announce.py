@@ -19,11 +19,11 @@ from vswitchctl.drivers.conntrack.select import REFRESH
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.logs import about
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import link_name, links_of, split_end
+from vswitchctl.model.views.connections import MacView
 from vswitchctl.reconcile.loop import Loop
 
 LOG = logging.getLogger(__name__)

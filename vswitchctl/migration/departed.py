@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from queue import Queue
 
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.migrations import Departure
 from vswitchctl.model.moves import Move
+from vswitchctl.model.views.migrations import Departure
 
 MEASURED_SECONDS = 1.0
 """libvirt reports the downtime just after a guest has left; of one that was shut off, never."""

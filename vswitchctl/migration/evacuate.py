@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from queue import Queue
 
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.vm_views import (
+from vswitchctl.model.views.vms import (
     EvacuationProgress,
     EvacuationRequest,
     MigrationProgress,

@@ -12,10 +12,10 @@ from typing import NamedTuple, TypeVar
 
 from vswitchctl.memo import Latest
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.domains import Domain, ObservedDomains
+from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.moves import Arrival, Move
-from vswitchctl.model.placement import layout_parts, placement
-from vswitchctl.model.state import OvsPortSpec, PortKey
+from vswitchctl.model.state.domains import Domain, ObservedDomains
+from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.queries.current_hosts import bases
 

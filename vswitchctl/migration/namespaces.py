@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterator, Mapping, Set
 from functools import cache
 
 from vswitchctl.migration.state_machine import Guest, GuestState
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.moves import Arrival, Move
-from vswitchctl.model.placement import placement
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Namespace, Topology, link_name, links_of
 from vswitchctl.topology.queries.current_hosts import bases, whereabouts
 

@@ -7,9 +7,9 @@ from contextlib import closing, suppress
 
 from vswitchctl.errors import Aborted, Unreachable
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.migrations import MigrationView, Step
 from vswitchctl.model.topology import Vm
-from vswitchctl.model.vm_views import MigrationProgress
+from vswitchctl.model.views.migrations import MigrationView, Step
+from vswitchctl.model.views.vms import MigrationProgress
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(15.0)

@@ -17,13 +17,13 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.migration.evacuate import Evacuation
 from vswitchctl.migration.evacuation_targets import spread
 from vswitchctl.migration.result import with_record
-from vswitchctl.model.domains import Domain
+from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.placement import HOME, placement
+from vswitchctl.model.state.domains import Domain
 from vswitchctl.model.topology import Namespace, Topology, Vm
-from vswitchctl.model.views import HostView
-from vswitchctl.model.vm_views import (
+from vswitchctl.model.views.common import HostView
+from vswitchctl.model.views.vms import (
     EvacuationProgress,
     EvacuationRequest,
     MigrationProgress,

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.events import EventKind, NewEvent
-from vswitchctl.model.migrations import MigrationView, Outcome, Phase, Step, StepView
 from vswitchctl.model.moves import Move
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase, Step, StepView
 from vswitchctl.plurals import counted
 
 KINDS: Mapping[Phase, EventKind] = {

@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 from pydantic import Field
 
-from vswitchctl.model.views import View
+from vswitchctl.model.views.common import View
 
 FAILED: Final = "failed"
 """State of a server that could not write its log, ovsdb/raft.c: it stores nothing more."""

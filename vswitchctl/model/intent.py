@@ -7,9 +7,16 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from vswitchctl.model.nat import rule_path
-from vswitchctl.model.placement import daemons, is_here, is_switch, layout_parts, placement, remote_switches
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.nat import rule_path
+from vswitchctl.model.document.placement import (
+    daemons,
+    is_here,
+    is_switch,
+    layout_parts,
+    placement,
+    remote_switches,
+)
 from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Group, Topology, link_name, split_end
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 
 MeterValue = bytes
 MeterTable = Mapping[int, MeterValue]

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 
 
 class Action(StrEnum):
@@ -36,7 +36,7 @@ class Change:
     """One change to one resource.
 
     key: the resource's key in its state mapping (a flow's is (bridge, FlowKey)).
-    desired is None for a removal, observed is None for an addition. Values are the specs of `model/state.py`.
+    desired is None for a removal, observed is None for an addition. Values are the specs of `model/state/resources.py`.
     """
 
     kind: Kind

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 
 Acls = Mapping[str, Sequence[Rule]]
 

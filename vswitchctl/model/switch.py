@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.model.nat import Range
-from vswitchctl.model.policy import UNFOLLOWED
-from vswitchctl.model.state import Owner
+from vswitchctl.model.document.acl import UNFOLLOWED
+from vswitchctl.model.document.nat import Range
+from vswitchctl.model.state.resources import Owner
 
 
 class Membership(NamedTuple):

@@ -27,16 +27,14 @@ from pydantic import (
 )
 
 from vswitchctl.model import derived_macs
-from vswitchctl.model.address_ranges import address_range, one_range
 from vswitchctl.model.derived_macs import derived_mac
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
-from vswitchctl.model.dhcp import ClientDhcp, DhcpSwitch, is_absent
-from vswitchctl.model.endpoints import parse_server_address
-from vswitchctl.model.kernel_limits import IFNAME_MAX
-from vswitchctl.model.limits import Bursts, Dscp, PacketRates, Rate, Rates, Storm
-from vswitchctl.model.nat import Forward, OuterAddress, Pool
-from vswitchctl.model.policy import Cidr, Rule
-from vswitchctl.model.spellings import (
+from vswitchctl.model.document.acl import Cidr, Rule
+from vswitchctl.model.document.address_ranges import address_range, one_range
+from vswitchctl.model.document.dhcp import ClientDhcp, DhcpSwitch, is_absent
+from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
+from vswitchctl.model.document.qos import Bursts, Dscp, PacketRates, Rate, Rates, Storm
+from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
     STORED,
     address,
@@ -48,7 +46,9 @@ from vswitchctl.model.spellings import (
     subnet,
     tunnel_address,
 )
-from vswitchctl.model.vlan_interfaces import base_of, nic_of, tag_of, unlinked
+from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
+from vswitchctl.model.endpoints import parse_server_address
+from vswitchctl.model.kernel_limits import IFNAME_MAX
 
 VLAN_MIN, VLAN_MAX = 1, 4094
 """IEEE 802.1Q 9.6: VID 0 is priority-tagged, 4095 reserved."""

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
-from vswitchctl.model.conntrack import Connection, Ends, canonical
+from vswitchctl.model.state.conntrack import Connection, Ends, canonical
 
 _REST = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
 _LINE = re.compile(rf"([a-z0-9]{{1,16}}),orig=\(([^()]*)\),reply=\(([^()]*)\){_REST}")

@@ -12,10 +12,10 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
-from vswitchctl.model.nat import place_in_list
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.rule_places import Places, places_in
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
 
 MAGIC = 0x76 << 56

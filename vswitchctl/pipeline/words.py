@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from vswitchctl.model.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED
+from vswitchctl.model.state.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED
 from vswitchctl.pipeline.fields import ETH_TYPE_ARP, ETH_TYPE_IPV4, ETH_TYPE_IPV6
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import Opcode

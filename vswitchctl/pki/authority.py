@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.model.host_facts import CertificateFact
+from vswitchctl.model.state.host_facts import CertificateFact
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private, write_private
 from vswitchctl.settings import Settings

@@ -8,7 +8,13 @@ from dataclasses import replace
 from vswitchctl.drivers.ovsdb.ofports import Numbering
 from vswitchctl.errors import InternalError
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs, PortKey, carries_tunnels
+from vswitchctl.model.state.resources import (
+    DesiredState,
+    ObservedNetlink,
+    ObservedOvs,
+    PortKey,
+    carries_tunnels,
+)
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.topology.sharing import sharing
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.node_change import NodeDocument
-from vswitchctl.model.placement import local_part
+from vswitchctl.model.document.node_change import NodeDocument
+from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.topology import split_end
 from vswitchctl.planning.refuse import refuse_bypassed, refuse_conflicts, refuse_taken_nics
 from vswitchctl.planning.vm_protection import refuse_lost_protection

@@ -19,14 +19,14 @@ from vswitchctl.features.qos.plan import refuse_uplink_queues
 from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler, needs_bridge
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.memo import Latest, same
-from vswitchctl.model.domains import ObservedDomains
+from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.hosts import StoredHost
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.placement import local_part
-from vswitchctl.model.state import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
+from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import PlanView
+from vswitchctl.model.views.common import PlanView
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import desired_with, own_part
 from vswitchctl.planning.declared.addresses import renumbered_members

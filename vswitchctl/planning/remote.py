@@ -10,11 +10,11 @@ from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.diagnostics.doctor.switch import LEAST
 from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
+from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.meter import limits_packet_ins
-from vswitchctl.model.placement import RemoteSwitch, remote_switches
-from vswitchctl.model.state import DesiredState, ObservedOvs
-from vswitchctl.model.views import PlanView
+from vswitchctl.model.state.resources import DesiredState, ObservedOvs
+from vswitchctl.model.views.common import PlanView
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.refuse import refuse_conflicts
 from vswitchctl.planning.view import machine_view

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound, Outdated, UserError
+from vswitchctl.model.document.node_change import NodeChange, NodeDocument, entities_at
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.node_change import NodeChange, NodeDocument, entities_at
 from vswitchctl.model.topology import EndpointNode, Topology
-from vswitchctl.model.topology_views import TopologyDocument
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.document import Finding, in_order
 from vswitchctl.topology.loading.marked_data import entity_of, path_text, place_in

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
-from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.flow import FlowKey, FlowValue, PartedTable
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.meter import supported_meters
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs
-from vswitchctl.model.views import FlowCount, PlanView
+from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs
+from vswitchctl.model.views.common import FlowCount, PlanView
 from vswitchctl.planning.vm_protection import limits_left_off
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Delta, diff

@@ -11,12 +11,12 @@ from vswitchctl.features.acl.checks import concerned, users
 from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
-from vswitchctl.model.events import EventKind, NewEvent
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.intent import PolicyChange, Stored, Unconfirmed
-from vswitchctl.model.node_change import NodeDocument
-from vswitchctl.model.noun_views import GenerationView
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationView
+from vswitchctl.model.views.common import OperationView
+from vswitchctl.model.views.entities import GenerationView
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_node_keys, require_vm_references
 from vswitchctl.planning.plan import Planner

@@ -7,7 +7,7 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 
 from vswitchctl.model.plan import Change
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 
 FIRST, LONGEST = 0.5, 30.0
 """Seconds until the first retry, and the maximum between retries."""

@@ -15,8 +15,8 @@ from typing import Final
 from vswitchctl.compiler.used_uplinks import HANDLED, coming
 from vswitchctl.drivers.boot_records import BootRecords
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.host_device import AwaitedUse, DeviceUse, host_port
-from vswitchctl.model.state import DesiredState, Device
+from vswitchctl.model.state.host_device import AwaitedUse, DeviceUse, host_port
+from vswitchctl.model.state.resources import DesiredState, Device
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled
 

@@ -17,7 +17,7 @@ from vswitchctl.compiler.compile import Compiler
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.logs import about
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     DesiredState,
     Facts,
     ObservedNetlink,

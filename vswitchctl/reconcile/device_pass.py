@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from vswitchctl.logs import about
-from vswitchctl.model.host_device import host_port_peer
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.plan import Action, Change, Failure, Kind
-from vswitchctl.model.state import Owner, PortKey, Remark, whole_topology
+from vswitchctl.model.state.host_device import host_port_peer
+from vswitchctl.model.state.resources import Owner, PortKey, Remark, whole_topology
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.held import without_held_pairs

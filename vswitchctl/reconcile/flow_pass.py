@@ -13,7 +13,7 @@ from vswitchctl.errors import RetryableError, Unreachable
 from vswitchctl.features.conntrack.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.model.flow import FlowKey, FlowTable, PartedTable, cookie, table_id
 from vswitchctl.model.meter import MeterTable, limits_packet_ins, supported_meters
-from vswitchctl.model.state import DesiredState, Owner
+from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.pipeline.cookies import rule_number, without_rule
 from vswitchctl.pipeline.tables import PUNT, RULE_TABLES
 from vswitchctl.pipeline.zones import ZoneUse, zone_uses

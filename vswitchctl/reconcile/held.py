@@ -13,7 +13,7 @@ from dataclasses import fields, replace
 from ipaddress import ip_interface
 from typing import Any, TypeVar
 
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     DesiredState,
     NetlinkState,
     ObservedNetlink,

@@ -18,9 +18,9 @@ from typing import Final
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
 from vswitchctl.features.conntrack.reused_zones import Zones
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.state import ObservedOvs, PortKey
+from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.kinds import Kind as FlowKind
 from vswitchctl.reconcile.backoff import BackOff

@@ -7,13 +7,13 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
-from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.members import Member
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.plan import Change
-from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs, Owner, Remark
+from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs, Owner, Remark
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

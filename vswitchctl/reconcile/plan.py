@@ -8,10 +8,10 @@ from functools import partial
 from typing import Any
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.host_device import host_port, host_port_peer
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.queue import QueuesSpec
-from vswitchctl.model.state import (
+from vswitchctl.model.state.host_device import host_port, host_port_peer
+from vswitchctl.model.state.queue import QueuesSpec
+from vswitchctl.model.state.resources import (
     NetlinkState,
     ObservedNetlink,
     ObservedOvs,

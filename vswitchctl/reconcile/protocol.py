@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import Protocol
 
-from vswitchctl.model.conntrack import TimeoutResult
-from vswitchctl.model.host_device import DeviceUse
-from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.plan import Change, Failure
-from vswitchctl.model.queue import PortQueue
-from vswitchctl.model.state import ObservedNetlink, ObservedOvs, PortKey
+from vswitchctl.model.state.conntrack import TimeoutResult
+from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
+from vswitchctl.model.state.queue import PortQueue
+from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, PortKey
 
 Progress = Callable[[int], None]
 """Called with the number of changes done since the last call."""

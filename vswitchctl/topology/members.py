@@ -13,11 +13,12 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.memo import Latest
+from vswitchctl.model.document.placement import HOME, placement
+from vswitchctl.model.document.vlan_interfaces import unlinked
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import DEFAULT_GROUP, Member
 from vswitchctl.model.members import effective as effective  # noqa: PLC0414  # most modules import it here
 from vswitchctl.model.meter import NUMBERS
-from vswitchctl.model.placement import HOME, placement
 from vswitchctl.model.topology import (
     Bridge,
     Interface,
@@ -32,7 +33,6 @@ from vswitchctl.model.topology import (
     link_name,
     with_trunk,
 )
-from vswitchctl.model.vlan_interfaces import unlinked
 from vswitchctl.topology.addresses.automatic import Taken
 from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.queries.reserved_macs import ReservedMacs

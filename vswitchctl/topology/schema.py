@@ -11,9 +11,9 @@ import re
 import sys
 from typing import Any, Final
 
+from vswitchctl.model.document.acl import PROTOCOLS
+from vswitchctl.model.document.qos import DSCP
 from vswitchctl.model.kernel_limits import IFNAME_MAX
-from vswitchctl.model.limits import DSCP
-from vswitchctl.model.policy import PROTOCOLS
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.loading.model_validation import EXTENSION
 from vswitchctl.topology.short_forms.schema import add_short_forms

@@ -10,7 +10,8 @@ from collections.abc import Collection, Iterator
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.derived_macs import DERIVED
-from vswitchctl.model.node_change import NodeChange, NodeDocument, is_of, links_at
+from vswitchctl.model.document.node_change import NodeChange, NodeDocument, is_of, links_at
+from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (
     Bridge,
     EndpointNode,
@@ -22,7 +23,6 @@ from vswitchctl.model.topology import (
     link_name,
     split_end,
 )
-from vswitchctl.model.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.addresses.pools import bare
 from vswitchctl.topology.checks.automatic_addresses import taken_over
 from vswitchctl.topology.checks.subject import Issue

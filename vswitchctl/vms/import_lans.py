@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.topology import Lan, LinuxBridge, Topology
 
 NAME_MAX = 63

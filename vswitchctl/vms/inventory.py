@@ -17,8 +17,11 @@ from vswitchctl.drivers.netlink.fdb import learned
 from vswitchctl.errors import UserError
 from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.domains import (
+from vswitchctl.model.document.placement import local_part
+from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import libvirt_names, network_bridge
+from vswitchctl.model.state.domains import (
     DEFAULT_MTU,
     Addresses,
     Domain,
@@ -28,14 +31,11 @@ from vswitchctl.model.domains import (
     VifKey,
     VmFacts,
 )
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import libvirt_names, network_bridge
-from vswitchctl.model.placement import local_part
-from vswitchctl.model.state import ObservedNetlink, ObservedOvs, Owner
+from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, LinuxBridge, Topology, Vm
-from vswitchctl.model.views import Status
-from vswitchctl.model.vlan_interfaces import nic_of
-from vswitchctl.model.vm_views import LibvirtNetworkView, NicRequest, NicView, VmView
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus

@@ -24,34 +24,12 @@ from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.model.api_user import ACTING
-from vswitchctl.model.connection_views import (
-    ConnectionQuery,
-    ConnectionView,
-    FlushView,
-    MacView,
-    MeterView,
-    QueueView,
-)
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.health import HealthView
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.intent import Generation, GenerationKind, Intent, PolicyChange, Unconfirmed
 from vswitchctl.model.intent import Stored as StoredIntent
-from vswitchctl.model.migrations import MigrationView
-from vswitchctl.model.node_change import NodeDocument
-from vswitchctl.model.noun_views import GenerationView
-from vswitchctl.model.query import FlowQuery
-from vswitchctl.model.state import Owner
-from vswitchctl.model.top import TopBy, TopView
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, Group, LinuxBridge, Topology, link_name
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.trace import (
-    DroppedPacket,
-    LiveQuery,
-    TraceRequest,
-    TraceView,
-)
-from vswitchctl.model.verify import VerifyProgress, VerifyRequest, VerifyView
-from vswitchctl.model.views import (
+from vswitchctl.model.views.common import (
     AclLogLine,
     AclRuleView,
     BridgeView,
@@ -66,7 +44,29 @@ from vswitchctl.model.views import (
     PortView,
     Status,
 )
-from vswitchctl.model.vm_views import (
+from vswitchctl.model.views.connections import (
+    ConnectionQuery,
+    ConnectionView,
+    FlushView,
+    MacView,
+    MeterView,
+    QueueView,
+)
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.entities import GenerationView
+from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.migrations import MigrationView
+from vswitchctl.model.views.top import TopBy, TopView
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.trace import (
+    DroppedPacket,
+    LiveQuery,
+    TraceRequest,
+    TraceView,
+)
+from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest, VerifyView
+from vswitchctl.model.views.vms import (
     EvacuationProgress,
     EvacuationRequest,
     LibvirtNetworkView,

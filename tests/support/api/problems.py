@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import httpx
 
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
 
 
 def problem(answer: httpx.Response, status: int) -> Problem:

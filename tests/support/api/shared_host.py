@@ -9,14 +9,14 @@ from datetime import UTC, datetime
 from typing import Any
 
 from tests.support.api.memory_service import MemoryService
-from vswitchctl.model.connection_views import ConnectionView, EndsView, MacView, MeterView
-from vswitchctl.model.health import HealthView
-from vswitchctl.model.migrations import MigrationView
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.trace import Hop, TraceView, Way
-from vswitchctl.model.views import AclLogLine, AclRuleView, FlowView
-from vswitchctl.model.vm_views import NicView, VmView
+from vswitchctl.model.views.common import AclLogLine, AclRuleView, FlowView
+from vswitchctl.model.views.connections import ConnectionView, EndsView, MacView, MeterView
+from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.migrations import MigrationView
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.trace import Hop, TraceView, Way
+from vswitchctl.model.views.vms import NicView, VmView
 
 
 def interface(network: str, number: int, *acls: str, **more: Any) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import Any, cast
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 
 DOMAIN, MAC = "uuid-1", "52:54:00:00:00:ab"
 

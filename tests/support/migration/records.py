@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from tests.support.migration.guests import GuestLab
-from vswitchctl.model.migrations import MigrationView
+from vswitchctl.model.views.migrations import MigrationView
 
 
 def recorded(hosts: GuestLab) -> list[MigrationView]:

@@ -7,7 +7,7 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.model.state import DesiredState, Facts
+from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology.load import load
 

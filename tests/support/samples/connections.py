@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.conntrack import Ends
+from vswitchctl.model.state.conntrack import Ends
 
 THERE, BACK = Ends("10.0.0.1", "10.0.0.2", 1000, 80), Ends("10.0.0.2", "10.0.0.1", 80, 1000)

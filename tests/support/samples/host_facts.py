@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from vswitchctl.diagnostics.doctor.paths import needs_of
-from vswitchctl.model.host_facts import (
+from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.host_facts import (
     BridgeFact,
     CertificateFact,
     DatabaseFacts,
@@ -14,8 +15,7 @@ from vswitchctl.model.host_facts import (
     KernelFacts,
     SwitchFacts,
 )
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 
 BRIDGE = BridgeFact("br-a", Owner("t", "nodes/br-a"), "netdev", "secure", ())

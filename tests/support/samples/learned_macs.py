@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.support.samples.address_owners import topology
-from vswitchctl.model.connection_views import MacView
 from vswitchctl.model.intent import Stored
+from vswitchctl.model.views.connections import MacView
 
 INTENT = {"t": Stored(topology({}), 1, {})}
 MAC = "02:00:00:00:00:01"

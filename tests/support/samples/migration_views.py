@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from vswitchctl.model.migrations import MigrationView, Outcome, Step, StepView
+from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
 
 
 def steps(**times: int) -> tuple[StepView, ...]:

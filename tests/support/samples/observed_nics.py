@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from vswitchctl.compiler.vifs import vm_facts
-from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains, Vif, VifKey
-from vswitchctl.model.state import (
+from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, Vif, VifKey
+from vswitchctl.model.state.resources import (
     NetlinkState,
     ObservedNetlink,
     ObservedOvs,

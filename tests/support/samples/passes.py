@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher
 
 BROKEN = {Owner("t", "nodes/a"): "it broke"}

@@ -13,7 +13,7 @@ from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue, priority, table_id
-from vswitchctl.model.state import DesiredState, Facts
+from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe

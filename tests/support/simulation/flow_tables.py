@@ -24,10 +24,10 @@ from os_ken.ofproto import ofproto_v1_4_parser as parser
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.placement import HOME, placement
-from vswitchctl.model.state import DesiredState, Facts
+from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Vm, split_end
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.tables import PUNT

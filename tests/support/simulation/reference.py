@@ -13,7 +13,7 @@ from typing import Any
 
 import networkx as nx
 
-from vswitchctl.model.policy import Peer, Rule
+from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.topology import Topology, split_end
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"

@@ -17,7 +17,7 @@ from vswitchctl.drivers.netlink import NetlinkDriver, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.driver import BEING_REMOVED
 from vswitchctl.model.plan import Action, Change, Failure, Kind
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     ROOT,
     LinuxBridgeSpec,
     NamespaceSpec,

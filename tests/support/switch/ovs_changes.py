@@ -9,7 +9,7 @@ from typing import Any
 
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.state import ObservedOvs, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.state.resources import ObservedOvs, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 
 TOPOLOGY = "lab"
 

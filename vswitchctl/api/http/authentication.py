@@ -26,7 +26,7 @@ from vswitchctl.errors import Forbidden, VswitchctlError
 from vswitchctl.model.access import Caller, Role, tenant_name
 from vswitchctl.model.api_user import ACTING
 from vswitchctl.model.hosts import FOR_TENANT
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
 from vswitchctl.pki.tokens import TokenService
 from vswitchctl.plurals import counted
 

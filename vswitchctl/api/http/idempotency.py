@@ -27,7 +27,7 @@ from vswitchctl.api.outcome import BEGUN, Write
 from vswitchctl.api.problems import URN, http_problem, problem_response
 from vswitchctl.errors import NotFound
 from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.views import OperationView, Problem
+from vswitchctl.model.views.common import OperationView, Problem
 
 HEADER: Final = "Idempotency-Key"
 """draft-ietf-httpapi-idempotency-key-header."""

@@ -21,7 +21,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from vswitchctl.api.http.limits import BODY_RATE, UNREAD_MAX, ApiLimits
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.problems import MEDIA_TYPE
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
 
 _log = logging.getLogger(__name__)
 

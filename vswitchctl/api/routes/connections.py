@@ -10,7 +10,7 @@ from vswitchctl.api.access import HostDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.drivers.conntrack.select import Leaving
-from vswitchctl.model.connection_views import ConnectionQuery, ConnectionView, FlushView
+from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, FlushView
 
 router = noun_router("connections", "/connections")
 

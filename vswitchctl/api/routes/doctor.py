@@ -13,8 +13,8 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.routes.hosts import own_views, read_others
 from vswitchctl.diagnostics.doctor import hosts
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.hosts import Question
+from vswitchctl.model.views.doctor import FindingView
 
 router = noun_router("doctor", "/doctor")
 

@@ -16,7 +16,7 @@ from vswitchctl.api.lists import array
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.diagnostics.telemetry.journal import EventBatch, Journal
 from vswitchctl.errors import RetryableError, UserError
-from vswitchctl.model.events import SUBJECTS, EventFilter, EventKind, EventView, HostEventView
+from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, EventView, HostEventView
 from vswitchctl.topology.nearest import one_of
 
 HEARTBEAT = 15.0

@@ -18,8 +18,8 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import UNREACHABLE
 from vswitchctl.errors import UserError
-from vswitchctl.model.query import FlowQuery, FlowSort, FlowSource
-from vswitchctl.model.views import FlowView
+from vswitchctl.model.views.common import FlowView
+from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
 from vswitchctl.topology.nearest import one_of
 
 router = noun_router("flows", "/flows")

@@ -23,12 +23,12 @@ from vswitchctl.diagnostics.doctor.site_status import site_status
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.health import Health, HealthView, PartKind
 from vswitchctl.model.hosts import Question, StoredHost
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.status import StatusView
-from vswitchctl.model.views import PartView, View
+from vswitchctl.model.views.common import PartView, View
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health, HealthView, PartKind
+from vswitchctl.model.views.status import StatusView
 from vswitchctl.time_scale import scaled
 
 DOCTOR_TIMEOUT: Final = scaled(30.0)

@@ -11,9 +11,9 @@ from vswitchctl.api.check import check, known
 from vswitchctl.api.http.conditional import GENERATION_MAX, TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.outcome import ACCEPTED, CreateDep
-from vswitchctl.model.noun_views import GenerationView
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import OperationView
+from vswitchctl.model.views.common import OperationView
+from vswitchctl.model.views.entities import GenerationView
+from vswitchctl.model.views.topology import TopologyDocument
 
 router = noun_router("history", "/topologies")
 

@@ -20,7 +20,7 @@ from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import followers
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.views import HostView, Status
+from vswitchctl.model.views.common import HostView, Status
 
 router = noun_router("hosts", "/hosts")
 

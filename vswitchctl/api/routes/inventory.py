@@ -13,12 +13,12 @@ from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
-from vswitchctl.model.connection_views import MacKind, MacQuery, MacView, MeterView, QueueView
-from vswitchctl.model.noun_views import GroupView, NetworkView, QosView, RouterView
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router
-from vswitchctl.model.verify import ProtectionView
-from vswitchctl.model.views import BridgeView, LinkView, PortView, TenantView
+from vswitchctl.model.views.common import BridgeView, LinkView, PortView, TenantView
+from vswitchctl.model.views.connections import MacKind, MacQuery, MacView, MeterView, QueueView
+from vswitchctl.model.views.entities import GroupView, NetworkView, QosView, RouterView
+from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.topology.nearest import one_of
 
 router = noun_router()

@@ -9,7 +9,7 @@ from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.diagnostics.inventory.network_map import network_map
-from vswitchctl.model.map_views import NetworkMap
+from vswitchctl.model.views.map import NetworkMap
 
 router = noun_router("map")
 

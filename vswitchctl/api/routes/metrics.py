@@ -13,7 +13,7 @@ from vswitchctl.api.access import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.diagnostics.telemetry.metric_families import REQUESTS
-from vswitchctl.model.top import TopBy, TopView
+from vswitchctl.model.views.top import TopBy, TopView
 
 LONGEST_WINDOW = 60.0
 """Maximum seconds to measure rates over."""

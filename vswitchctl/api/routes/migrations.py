@@ -10,7 +10,7 @@ from vswitchctl.api.access import HostDep, TenantDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
-from vswitchctl.model.migrations import MigrationView, Outcome
+from vswitchctl.model.views.migrations import MigrationView, Outcome
 
 router = noun_router("migrations", "/migrations")
 

@@ -20,9 +20,9 @@ from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
 from vswitchctl.errors import NotFound
 from vswitchctl.model.access import Role
-from vswitchctl.model.node_change import NodeDocument, node_document
+from vswitchctl.model.document.node_change import NodeDocument, node_document
 from vswitchctl.model.topology import EndpointNode, Name
-from vswitchctl.model.views import OperationView, PlanView
+from vswitchctl.model.views.common import OperationView, PlanView
 from vswitchctl.planning.single_node import planned_document
 from vswitchctl.topology.nearest import one_of
 

@@ -11,7 +11,7 @@ from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.tenant_views import own_address, own_interface, own_node, own_route, own_translation
-from vswitchctl.model.object_views import (
+from vswitchctl.model.views.objects import (
     AclView,
     AddressView,
     InterfaceView,

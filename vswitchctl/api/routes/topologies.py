@@ -18,9 +18,9 @@ from vswitchctl.api.planned import planned
 from vswitchctl.api.roles import access
 from vswitchctl.errors import UserError
 from vswitchctl.model.access import Role
-from vswitchctl.model.noun_views import Draft, ValidationView
-from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.views import OperationView, PartView, PlanView, TopologyView
+from vswitchctl.model.views.common import OperationView, PartView, PlanView, TopologyView
+from vswitchctl.model.views.entities import Draft, ValidationView
+from vswitchctl.model.views.topology import TopologyDetail
 
 router = noun_router("topologies", "/topologies")
 

@@ -31,7 +31,7 @@ from vswitchctl.diagnostics.tracing.live_hosts import (
 from vswitchctl.diagnostics.verification.hosts import answers_of
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.access import Role
-from vswitchctl.model.trace import (
+from vswitchctl.model.views.trace import (
     LIVE_COUNT_MAX,
     LIVE_SECONDS,
     LIVE_SECONDS_MAX,

@@ -13,8 +13,8 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.routes.operations import AS_IT_COMES
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.query import MOST_QUESTIONS
-from vswitchctl.model.verify import VerifyProgress, VerifyRequest, VerifyView
+from vswitchctl.model.views.flow_query import MOST_QUESTIONS
+from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest, VerifyView
 
 PROGRESS = {
     "type": "object",

@@ -17,8 +17,8 @@ from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import AS_IT_COMES
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.topology import Name, Topology
-from vswitchctl.model.views import View
-from vswitchctl.model.vm_views import (
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.vms import (
     EvacuationProgress,
     EvacuationRequest,
     LibvirtNetworkView,

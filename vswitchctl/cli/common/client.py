@@ -18,7 +18,7 @@ from vswitchctl.cli.common.transport import Transport
 from vswitchctl.cluster.api_errors import error_of
 from vswitchctl.errors import ApplyError, NotFound, RetryableError, UserError
 from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.views import (
+from vswitchctl.model.views.common import (
     AclLogLine,
     AclRuleView,
     HostView,
@@ -29,14 +29,14 @@ from vswitchctl.model.views import (
 )
 
 if TYPE_CHECKING:
-    from vswitchctl.model.events import EventView
-    from vswitchctl.model.health import HealthView
+    from vswitchctl.model.document.node_change import NodeDocument
     from vswitchctl.model.intent import PolicyChange
-    from vswitchctl.model.node_change import NodeDocument
-    from vswitchctl.model.noun_views import GenerationView
-    from vswitchctl.model.topology_views import TopologyDetail, TopologyDocument
-    from vswitchctl.model.verify import VerifyProgress, VerifyRequest
-    from vswitchctl.model.vm_views import (
+    from vswitchctl.model.views.entities import GenerationView
+    from vswitchctl.model.views.events import EventView
+    from vswitchctl.model.views.health import HealthView
+    from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
+    from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest
+    from vswitchctl.model.views.vms import (
         EvacuationProgress,
         EvacuationRequest,
         MigrationProgress,
@@ -51,7 +51,7 @@ class Client(Transport):
         return self.list("/topologies", TopologyView)
 
     def topology(self, name: str) -> TopologyDetail:
-        from vswitchctl.model.topology_views import TopologyDetail
+        from vswitchctl.model.views.topology import TopologyDetail
 
         with self._naming(name):
             return self.one("GET", f"/topologies/{part(name)}", TopologyDetail)
@@ -125,7 +125,7 @@ class Client(Transport):
         with self._naming(topology):
             if change.value is None:
                 return self._write("DELETE", path, None, wait, **query)
-            from vswitchctl.model.policy import Rule
+            from vswitchctl.model.document.acl import Rule
 
             body = (
                 change.value
@@ -172,21 +172,21 @@ class Client(Transport):
 
     def history(self, name: str) -> tuple[GenerationView, ...]:
         """The generations that are kept, ascending; of a destroyed topology too."""
-        from vswitchctl.model.noun_views import GenerationView
+        from vswitchctl.model.views.entities import GenerationView
 
         with self._naming(name):
             return self.list(f"/topologies/{part(name)}/history", GenerationView)
 
     def changes(self, latest: int | None = None) -> tuple[GenerationView, ...]:
         """The latest generations of all topologies, ascending by time; of destroyed ones too."""
-        from vswitchctl.model.noun_views import GenerationView
+        from vswitchctl.model.views.entities import GenerationView
 
         views = self.list("/topologies:history", GenerationView, latest=latest)
         return tuple(sorted(views, key=lambda view: view.time.timestamp() if view.time else 0.0))
 
     def generation(self, name: str, number: int) -> TopologyDocument:
         """What was stored in a generation."""
-        from vswitchctl.model.topology_views import TopologyDocument
+        from vswitchctl.model.views.topology import TopologyDocument
 
         return self.one("GET", f"/topologies/{part(name)}/history/{number}", TopologyDocument)
 
@@ -214,7 +214,7 @@ class Client(Transport):
         one's backlog. Raises Unreachable where it does not answer at first.
         """
         from vswitchctl.cli.reconnect import Reconnect
-        from vswitchctl.model.events import EventView
+        from vswitchctl.model.views.events import EventView
 
         reconnect, last = Reconnect(), dict[str, str]()
         while True:
@@ -239,7 +239,7 @@ class Client(Transport):
 
     def faults(self) -> tuple[HealthView, ...]:
         """Return the parts of the network that do not work."""
-        from vswitchctl.model.health import HealthView
+        from vswitchctl.model.views.health import HealthView
 
         return self.list("/health", HealthView, faults="true")
 
@@ -248,7 +248,7 @@ class Client(Transport):
 
         The caller shows the health beside another list, which already reports the hosts that do not reply.
         """
-        from vswitchctl.model.health import HealthView
+        from vswitchctl.model.views.health import HealthView
 
         missing_hosts = dict(self._missing)
         try:
@@ -261,7 +261,7 @@ class Client(Transport):
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result."""
-        from vswitchctl.model.verify import VerifyProgress
+        from vswitchctl.model.views.verify import VerifyProgress
 
         path = f"/topologies/{part(request.topology)}:verify"
         asked = {"from": request.source, "to": request.to, "limit": request.limit, "format": "ndjson"}
@@ -281,7 +281,7 @@ class Client(Transport):
 
     def migrate(self, domain: str, request: MigrationRequest) -> Iterator[MigrationProgress]:
         """Progress; the last one is of phase 'done'. Raises UserError where it stays."""
-        from vswitchctl.model.vm_views import MigrationProgress
+        from vswitchctl.model.views.vms import MigrationProgress
 
         last = None
         for last in self.stream("POST", f"/vms/{part(domain)}/migration", MigrationProgress, request):
@@ -293,7 +293,7 @@ class Client(Transport):
 
     def evacuate(self, request: EvacuationRequest) -> Iterator[EvacuationProgress]:
         """Progress of each guest; the last one of each is of phase 'done' or 'failed'."""
-        from vswitchctl.model.vm_views import EvacuationProgress
+        from vswitchctl.model.views.vms import EvacuationProgress
 
         open_ = set[str]()
         for step in self.stream("POST", "/evacuation", EvacuationProgress, request):

@@ -13,8 +13,8 @@ from vswitchctl.errors import Unreachable, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.topology_views import TopologyDocument
-    from vswitchctl.model.views import PlanView
+    from vswitchctl.model.views.common import PlanView
+    from vswitchctl.model.views.topology import TopologyDocument
     from vswitchctl.topology.document import Document
 
 
@@ -56,7 +56,7 @@ def plan_file(
 
 def read_document(file: Path) -> TopologyDocument:
     """The file's topology; warnings go to standard error. Raises InvalidTopology with every error."""
-    from vswitchctl.model.topology_views import TopologyDocument
+    from vswitchctl.model.views.topology import TopologyDocument
 
     document = load_file(file)
     topology = document.require()

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rich.text import Text
 
     from vswitchctl.errors import VswitchctlError
-    from vswitchctl.model.views import OnHost
+    from vswitchctl.model.views.common import OnHost
 
 PIPE_WIDTH = 100_000
 """Columns without a terminal: a pipe gets one line per row, however long."""

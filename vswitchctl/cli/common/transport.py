@@ -26,7 +26,7 @@ from vswitchctl.cli.common.rate_limit import RETRY_TIMEOUT, pause
 from vswitchctl.cli.common.remote import Remote
 from vswitchctl.cluster.api_errors import cause, errno_of, error_in, error_of, unreachable_hosts
 from vswitchctl.errors import InternalError, Unreachable, UserError, VswitchctlError
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from vswitchctl.cli.common.output import status_text
 if TYPE_CHECKING:
     from rich.text import Text
 
-    from vswitchctl.model.object_views import NatView
-    from vswitchctl.model.views import TopologyView
+    from vswitchctl.model.views.common import TopologyView
+    from vswitchctl.model.views.objects import NatView
 
 MAX_EXACT_COUNT: Final = 2**32
 """A table shows a larger number of addresses as a power of two."""

@@ -7,8 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from vswitchctl.model.health import Health, HealthView, worst_health
-from vswitchctl.model.views import (
+from vswitchctl.model.views.common import (
     BridgeView,
     HostView,
     LinkView,
@@ -16,6 +15,7 @@ from vswitchctl.model.views import (
     Status,
     TopologyView,
 )
+from vswitchctl.model.views.health import Health, HealthView, worst_health
 
 _Key = tuple[str, ...]
 

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Literal
 
-from vswitchctl.model.health import Health, HealthView
-from vswitchctl.model.object_views import AddressView, SubnetView
+from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.objects import AddressView, SubnetView
 
 if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site

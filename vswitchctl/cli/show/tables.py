@@ -12,7 +12,7 @@ from vswitchctl.cli.show.cells import cell
 if TYPE_CHECKING:
     from vswitchctl.cli.show.noun import Noun
     from vswitchctl.cli.show.site import Site
-    from vswitchctl.model.health import HealthView
+    from vswitchctl.model.views.health import HealthView
 
 MAX_NAMED: Final = 3
 """If more objects than this have the same reason, the reason is printed only once."""

@@ -10,7 +10,7 @@ from typing import Final
 
 from vswitchctl.cli.starter.request import Request
 from vswitchctl.errors import UserError
-from vswitchctl.model.host_network import HostNetwork
+from vswitchctl.model.state.host_network import HostNetwork
 
 PRIVATE_RANGES: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 """RFC 1918."""

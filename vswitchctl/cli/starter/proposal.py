@@ -14,8 +14,8 @@ from vswitchctl.cli.starter.request import Request, Template
 from vswitchctl.cli.starter.uplinks import UplinkChoice, choose_uplink, obstacle
 from vswitchctl.errors import UserError
 from vswitchctl.model.device_names import device_name
-from vswitchctl.model.host_network import HostNetwork
 from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.state.host_network import HostNetwork
 
 PLACEHOLDER_UPLINK: Final = UplinkChoice(
     "CHANGE-ME",

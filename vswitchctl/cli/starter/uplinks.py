@@ -12,9 +12,9 @@ from typing import Final
 
 from vswitchctl.cli.starter.request import Request, Template, is_device_name
 from vswitchctl.errors import UserError
-from vswitchctl.model.host_device import host_port
-from vswitchctl.model.host_network import HostInterface, HostNetwork
-from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state.host_device import host_port
+from vswitchctl.model.state.host_network import HostInterface, HostNetwork
+from vswitchctl.model.state.link_state import LinkState
 
 UPLINK_KINDS: Final = frozenset({"", "bond", "team", "vlan", "veth", "dsa", "bridge"})
 """The kinds of devices that lead to a LAN and can send from any MAC address. A physical NIC has no kind."""

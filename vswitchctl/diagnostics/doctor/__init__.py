@@ -22,8 +22,8 @@ from vswitchctl.features.bonds import doctor as bonds
 from vswitchctl.features.dhcp import doctor as services
 from vswitchctl.features.qos import doctor as queues
 from vswitchctl.features.tunnels import doctor as underlay
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.views.doctor import FindingView
 
 __all__ = ["HostFacts", "findings"]
 

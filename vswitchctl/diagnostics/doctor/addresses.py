@@ -7,11 +7,11 @@ from functools import partial
 from typing import NamedTuple
 
 from vswitchctl.compiler.used_uplinks import MANUAL
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
-from vswitchctl.model.placement import local_part
-from vswitchctl.model.state import Device
+from vswitchctl.model.document.placement import local_part
+from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink
+from vswitchctl.model.views.doctor import FindingView
 
 _finding = partial(FindingView, area="paths", check="addresses", level="warning")
 

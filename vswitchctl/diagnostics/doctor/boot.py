@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.compiler.used_uplinks import MANUAL
 from vswitchctl.drivers.boot_records import BOOT_UNIT, lacks_boot_service
-from vswitchctl.model.doctor_views import FindingView
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.reconcile.loop import Loop
 
 

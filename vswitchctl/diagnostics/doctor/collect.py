@@ -35,11 +35,13 @@ from vswitchctl.features.libvirt_networks.compile import own_networks
 from vswitchctl.features.tunnels.doctor import sizes
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
-from vswitchctl.model.bond import BondState
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey
 from vswitchctl.model.flow import cookie, table_id
-from vswitchctl.model.host_facts import (
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.members import OwnNetwork
+from vswitchctl.model.restarts import restart_problems
+from vswitchctl.model.state.bond import BondState
+from vswitchctl.model.state.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey
+from vswitchctl.model.state.host_facts import (
     CertificateFact,
     DatabaseFacts,
     Device,
@@ -49,14 +51,12 @@ from vswitchctl.model.host_facts import (
     HostFacts,
     SwitchFacts,
 )
-from vswitchctl.model.host_protection import ForeignDevices
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import OwnNetwork
-from vswitchctl.model.restarts import restart_problems
-from vswitchctl.model.state import Device as HostDevice
-from vswitchctl.model.state import ObservedNetlink, ObservedOvs, Owner, parse_owner
+from vswitchctl.model.state.host_protection import ForeignDevices
+from vswitchctl.model.state.resources import Device as HostDevice
+from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner, parse_owner
 from vswitchctl.model.topology import LinuxBridge, Uplink
-from vswitchctl.model.verify import ProtectionView
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.reconcile.loop import Loop

@@ -7,8 +7,8 @@ from functools import partial
 
 from vswitchctl.cluster.faults import faults
 from vswitchctl.drivers.processes.database_file import numbers
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import DatabaseFacts, HostFacts
+from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
+from vswitchctl.model.views.doctor import FindingView
 
 LARGE = 512 * 2**20
 """Bytes of a database file. 10,000 endpoints take 3 MiB; ovsdb-server(1) drops old transactions by itself."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import FileFact, HostFacts
+from vswitchctl.model.state.host_facts import FileFact, HostFacts
+from vswitchctl.model.views.doctor import FindingView
 
 WRITERS, READERS = 0o022, 0o044
 """Bits of a mode: group and others."""

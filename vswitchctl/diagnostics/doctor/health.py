@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from vswitchctl.model.doctor_views import Area, FindingView
-from vswitchctl.model.health import Health, HealthView, PartKind
+from vswitchctl.model.views.doctor import Area, FindingView
+from vswitchctl.model.views.health import Health, HealthView, PartKind
 
 CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "libvirt": ("libvirt", "libvirt"),

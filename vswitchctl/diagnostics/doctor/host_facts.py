@@ -20,7 +20,7 @@ from typing import Literal
 
 import vswitchctl
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
-from vswitchctl.model.host_facts import FileFact, KernelFacts
+from vswitchctl.model.state.host_facts import FileFact, KernelFacts
 from vswitchctl.settings import Settings
 
 MODULES = {

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from statistics import median_low
 from typing import Final
 
-from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.endpoints import hosts_of
-from vswitchctl.model.views import HostView
+from vswitchctl.model.views.common import HostView
+from vswitchctl.model.views.doctor import FindingView
 
 CLOCK_SECONDS: Final = 5.0
 """Clocks that are synchronised differ by milliseconds; answers take their time on a busy host."""

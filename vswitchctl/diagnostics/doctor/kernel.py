@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.switch import connection_table
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts, KernelFacts
 from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
+from vswitchctl.model.views.doctor import FindingView
 
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
 """Those that the daemon's unit file keeps, with their bits of linux/capability.h."""

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.services.libvirt import needs_libvirt
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.views.doctor import FindingView
 
 _finding = partial(FindingView, area="libvirt", check="libvirt")
 

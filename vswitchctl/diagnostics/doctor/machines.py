@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from vswitchctl.compiler.protection import UNPLUGGED, unprotected
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.domains import VmFacts
+from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.placement import local_part
+from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.topology import LinuxBridge, Topology, Vm
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.topology.graph.paths import wires
 
 _finding = partial(FindingView, area="libvirt", level="warning")

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from functools import partial
 
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.domains import VifKey
-from vswitchctl.model.host_facts import Device, HostFacts
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import Facts
+from vswitchctl.model.state.domains import VifKey
+from vswitchctl.model.state.host_facts import Device, HostFacts
+from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.topology.graph.mtu import long_packets
 from vswitchctl.topology.graph.paths import forwarding, pair, wires
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl import config_file
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.settings import PREFIX
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.verify import ProtectionView
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.verify import ProtectionView
 
 _finding = partial(FindingView, area="paths", check="host protection")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.state import whole_topology
+from vswitchctl.model.state.resources import whole_topology
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.watchdog import REMEDY
 

@@ -8,10 +8,10 @@ from typing import Final
 
 from vswitchctl.diagnostics.health.problems import count_parts, group_faults
 from vswitchctl.drivers.dnsmasq.instance import process_name
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.health import Health, HealthView
-from vswitchctl.model.status import ProblemView, StatusView
-from vswitchctl.model.views import PartView, Status
+from vswitchctl.model.views.common import PartView, Status
+from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.status import ProblemView, StatusView
 
 SEVERITIES: Final = ("down", "degraded", "unknown")
 

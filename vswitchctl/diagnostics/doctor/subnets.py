@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from functools import partial
 from ipaddress import ip_network
 
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
-from vswitchctl.model.spellings import ends_in_zero, probable_length
+from vswitchctl.model.document.spellings import ends_in_zero, probable_length
+from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.topology import Namespace, Topology
+from vswitchctl.model.views.doctor import FindingView
 
 _finding = partial(FindingView, area="paths", check="subnets")
 

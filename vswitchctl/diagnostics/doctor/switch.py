@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.model.doctor_views import Area, FindingView
-from vswitchctl.model.host_facts import HostFacts, SwitchFacts
+from vswitchctl.model.state.host_facts import HostFacts, SwitchFacts
+from vswitchctl.model.views.doctor import Area, FindingView
 from vswitchctl.plurals import counted
 
 LEAST = (3, 1)

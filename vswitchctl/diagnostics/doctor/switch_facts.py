@@ -10,8 +10,8 @@ from vswitchctl.drivers.ovsdb.place import start_remedy
 from vswitchctl.drivers.ovsdb.select import Row, many, select
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.host_facts import BridgeFact, MirrorFact, SwitchFacts
-from vswitchctl.model.state import OWNER_KEY, Owner, parse_owner
+from vswitchctl.model.state.host_facts import BridgeFact, MirrorFact, SwitchFacts
+from vswitchctl.model.state.resources import OWNER_KEY, Owner, parse_owner
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(3.0)

@@ -13,12 +13,12 @@ from vswitchctl.diagnostics.flows.names import HostNames, Scope
 from vswitchctl.diagnostics.flows.packet_hits import hits
 from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields, oxm_fields, would_match
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.flow import CountedFlow, Flow, FlowKey, FlowTable, FlowValue, cookie
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE
-from vswitchctl.model.query import FlowPlace, FlowQuery
-from vswitchctl.model.state import Owner
-from vswitchctl.model.views import FlowView
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.common import FlowView
+from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.actions import load
 from vswitchctl.pipeline.decode import describe

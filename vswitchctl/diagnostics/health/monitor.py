@@ -12,7 +12,7 @@ from typing import Final
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot, Observer
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.health import Health, HealthView, PartKind, host_cause, switch_cause
+from vswitchctl.model.views.health import Health, HealthView, PartKind, host_cause, switch_cause
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

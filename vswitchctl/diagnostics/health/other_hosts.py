@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl import config_file
-from vswitchctl.model.health import Health, HealthView, host_cause
+from vswitchctl.model.views.health import Health, HealthView, host_cause
 
 
 def missing_host(host: str) -> HealthView:

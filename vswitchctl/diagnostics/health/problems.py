@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import get_args
 
 from vswitchctl.diagnostics.health.root_causes import by_cause, root_causes
-from vswitchctl.model.health import Health, HealthView, PartKind, worst_health
-from vswitchctl.model.status import PartCount, ProblemView
+from vswitchctl.model.views.health import Health, HealthView, PartKind, worst_health
+from vswitchctl.model.views.status import PartCount, ProblemView
 
 
 def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:

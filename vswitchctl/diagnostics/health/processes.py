@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot, 
 from vswitchctl.drivers.ovsdb.place import start_remedy
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
+from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from vswitchctl.model.health import HealthView
+    from vswitchctl.model.views.health import HealthView
 
 
 def by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:

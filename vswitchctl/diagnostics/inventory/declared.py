@@ -37,8 +37,10 @@ from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
 from vswitchctl.model.intent import Intent, Stored, entities_at
-from vswitchctl.model.noun_views import GenerationView, GroupView, NetworkView, QosView, RouterView
-from vswitchctl.model.object_views import (
+from vswitchctl.model.topology import Topology, entities
+from vswitchctl.model.views.common import LinkView, PartView, TenantView, TopologyView
+from vswitchctl.model.views.entities import GenerationView, GroupView, NetworkView, QosView, RouterView
+from vswitchctl.model.views.objects import (
     AclView,
     AddressView,
     InterfaceView,
@@ -48,9 +50,7 @@ from vswitchctl.model.object_views import (
     RouteView,
     SubnetView,
 )
-from vswitchctl.model.topology import Topology, entities
-from vswitchctl.model.topology_views import TopologyDetail, TopologyDocument
-from vswitchctl.model.views import LinkView, PartView, TenantView, TopologyView
+from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 from vswitchctl.reconcile.loop import Loop
 
 Placed = TypeVar("Placed", NodeView, InterfaceView)

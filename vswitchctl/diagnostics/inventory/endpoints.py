@@ -6,11 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from vswitchctl.diagnostics.inventory.nouns import StatusOf, declared_fields
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import DEFAULT_GROUP, Member
-from vswitchctl.model.object_views import AclView, InterfaceView, NodeView, PortGroupView
-from vswitchctl.model.placement import placement
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import (
     EndpointNode,
     Lan,
@@ -22,6 +21,7 @@ from vswitchctl.model.topology import (
     link_name,
     split_end,
 )
+from vswitchctl.model.views.objects import AclView, InterfaceView, NodeView, PortGroupView
 from vswitchctl.topology.members import effective
 
 

@@ -15,8 +15,8 @@ from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.hosts import Question, StoredHost
 from vswitchctl.model.intent import Stored, entities_at
-from vswitchctl.model.state import Owner
-from vswitchctl.model.views import EntityStatus, PartView, Status
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.common import EntityStatus, PartView, Status
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled

@@ -8,12 +8,12 @@ from functools import cached_property
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import UserError
-from vswitchctl.model.connection_views import MacQuery, MacView
-from vswitchctl.model.domains import Addresses, VifKey
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.domains import Addresses, VifKey
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
+from vswitchctl.model.views.connections import MacQuery, MacView
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS

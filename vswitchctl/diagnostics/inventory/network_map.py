@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.diagnostics.inventory.views import worst_state
-from vswitchctl.model.map_views import MapInterface, MapLink, MapNode, NetworkMap
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name, split_end
-from vswitchctl.model.topology_views import TopologyDetail
-from vswitchctl.model.views import EntityStatus, Status
+from vswitchctl.model.views.common import EntityStatus, Status
+from vswitchctl.model.views.map import MapInterface, MapLink, MapNode, NetworkMap
+from vswitchctl.model.views.topology import TopologyDetail
 from vswitchctl.topology.graph.physical_lans import lans_of, networks_of
 from vswitchctl.topology.queries.routing import router_of
 

@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from vswitchctl.model.intent import Generation, Stored, Unconfirmed
-from vswitchctl.model.noun_views import GenerationView, GroupView, NetworkView, QosView, RouterView
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, link_name
-from vswitchctl.model.views import Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.entities import GenerationView, GroupView, NetworkView, QosView, RouterView
 from vswitchctl.topology.queries.dhcp import domain_of
 from vswitchctl.topology.queries.vm_references import tenant_of
 

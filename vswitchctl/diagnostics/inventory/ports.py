@@ -13,11 +13,11 @@ from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import Conflict, RetryableError, Unreachable
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.state import ObservedOvs
-from vswitchctl.model.views import AclRuleView, BridgeView, HostView, PortView, Status
+from vswitchctl.model.state.resources import ObservedOvs
+from vswitchctl.model.views.common import AclRuleView, BridgeView, HostView, PortView, Status
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.tables import RULE_TABLES
 from vswitchctl.reconcile.loop import Loop

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
 from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
 from vswitchctl.drivers.dnsmasq.request_filter import has_request_filter
-from vswitchctl.model.domains import DomainInterface, ObservedDomains
-from vswitchctl.model.host_protection import DeviceProtection
+from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.members import is_ours
-from vswitchctl.model.placement import local_part
-from vswitchctl.model.state import DesiredState, Device, NamespaceSpec
+from vswitchctl.model.state.domains import DomainInterface, ObservedDomains
+from vswitchctl.model.state.host_protection import DeviceProtection
+from vswitchctl.model.state.resources import DesiredState, Device, NamespaceSpec
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
-from vswitchctl.model.verify import ProtectionView
+from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.reconcile.loop import Loop
 
 FILTER_REMEDY = (

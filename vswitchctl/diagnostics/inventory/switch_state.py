@@ -19,7 +19,11 @@ from vswitchctl.features.lan.loops import Seen
 from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRouter, pooled
 from vswitchctl.features.qos.views import meter_views, queue_views
-from vswitchctl.model.connection_views import (
+from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.domains import Addresses, VifKey
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.topology import Vm
+from vswitchctl.model.views.connections import (
     ConnectionQuery,
     ConnectionView,
     FlushView,
@@ -28,10 +32,6 @@ from vswitchctl.model.connection_views import (
     MeterView,
     QueueView,
 )
-from vswitchctl.model.domains import Addresses, VifKey
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.state import Owner
-from vswitchctl.model.topology import Vm
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
 from vswitchctl.reconcile.loop import Loop
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from sys import intern
 
 from vswitchctl.diagnostics.inventory.views import Statuses
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Topology, link_name
-from vswitchctl.model.views import TenantView
+from vswitchctl.model.views.common import TenantView
 
 
 @dataclass

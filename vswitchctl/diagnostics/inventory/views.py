@@ -13,9 +13,9 @@ from vswitchctl.model.hosts import Report
 from vswitchctl.model.intent import Stored, nodes_at
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.plan import Action, Change
-from vswitchctl.model.state import DesiredState, Facts, Owner, whole_topology
+from vswitchctl.model.state.resources import DesiredState, Facts, Owner, whole_topology
 from vswitchctl.model.topology import link_name, split_end
-from vswitchctl.model.views import (
+from vswitchctl.model.views.common import (
     ChangeView,
     EntityStatus,
     FlowView,

@@ -17,8 +17,8 @@ from vswitchctl.diagnostics.telemetry.metric_families import Family
 from vswitchctl.diagnostics.telemetry.rates import CounterService
 from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.events import EventKind
-from vswitchctl.model.health import Health, HealthView, ReadHealth, is_switch_stopped
+from vswitchctl.model.views.events import EventKind
+from vswitchctl.model.views.health import Health, HealthView, ReadHealth, is_switch_stopped
 from vswitchctl.pipeline.tables import BY_ID
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Pass

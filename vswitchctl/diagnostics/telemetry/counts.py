@@ -9,12 +9,12 @@ from functools import cached_property
 from operator import add, sub
 
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.model.counters import BridgeCounts, PortCounts
+from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.state import Owner
-from vswitchctl.model.top import TopBy, TopView
+from vswitchctl.model.state.counters import BridgeCounts, PortCounts
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
-from vswitchctl.model.vlan_interfaces import carrier_of
+from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.pipeline.cookies import rules_of
 
 Counts = Mapping[str, BridgeCounts]

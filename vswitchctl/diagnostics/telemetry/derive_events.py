@@ -5,9 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
-from vswitchctl.model.domains import Domain, ObservedDomains
-from vswitchctl.model.events import EventKind, NewEvent
-from vswitchctl.model.state import DesiredState, ObservedNetlink, ObservedOvs, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.state.domains import Domain, ObservedDomains
+from vswitchctl.model.state.resources import (
+    DesiredState,
+    ObservedNetlink,
+    ObservedOvs,
+    OvsPortSpec,
+    Owner,
+    PortKey,
+)
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.drift import Drift, find_drift, healed
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass
 

@@ -17,7 +17,7 @@ from vswitchctl.features.lan.loops import REMEDY as REMEDY_OF_LOOPS
 from vswitchctl.features.lan.loops import OutsideLoop, Seen, UplinkNetwork
 from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
 from vswitchctl.features.port_security.duplicate_macs import REMEDY, Duplicate
-from vswitchctl.model.events import EventKind, FieldValue, NewEvent
+from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker

@@ -8,7 +8,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metr
 
 from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.metric_families import Family
-from vswitchctl.model.migrations import MigrationView, Outcome, Phase
+from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)

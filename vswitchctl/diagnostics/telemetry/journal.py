@@ -19,7 +19,7 @@ from operator import attrgetter
 from typing import Any
 
 from vswitchctl.fair_queue import FairQueue
-from vswitchctl.model.events import EventFilter, EventKind, EventView, NewEvent
+from vswitchctl.model.views.events import EventFilter, EventKind, EventView, NewEvent
 
 KEPT = 10_000
 """Maximum number of events, about 10 MB; the oldest go first."""

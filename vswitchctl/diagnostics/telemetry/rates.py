@@ -12,8 +12,8 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, since, top
 from vswitchctl.errors import RetryableError, Unreachable
 from vswitchctl.features.nat.counters import NAT_TABLES
-from vswitchctl.model.counters import BridgeCounts
-from vswitchctl.model.top import TopBy, TopView
+from vswitchctl.model.state.counters import BridgeCounts
+from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.pipeline.tables import RULE_TABLES
 from vswitchctl.reconcile.loop import Loop
 

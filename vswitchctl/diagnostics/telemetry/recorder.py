@@ -6,8 +6,8 @@ import logging
 
 from vswitchctl.diagnostics.telemetry.derive_events import Open, derive_events
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.events import EventKind, NewEvent
-from vswitchctl.model.state import ObservedOvs, OvsPortSpec, PortKey
+from vswitchctl.model.state.resources import ObservedOvs, OvsPortSpec, PortKey
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 
 LOG = logging.getLogger(__name__)

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.events import EventKind, NewEvent
 from vswitchctl.model.restarts import Restart, restart_problems
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 
 

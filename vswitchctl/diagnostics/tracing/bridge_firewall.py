@@ -10,9 +10,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.model.placement import HOME, placement
+from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.model.trace import TraceView
+from vswitchctl.model.views.trace import TraceView
 
 SYSCTLS = Path("/proc/sys/net/bridge")
 """Of this host; it exists while br_netfilter is loaded."""

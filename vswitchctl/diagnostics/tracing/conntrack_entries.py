@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from vswitchctl.model.conntrack import CARRIED, RENEWED
+from vswitchctl.model.state.conntrack import CARRIED, RENEWED
 
 NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|trk"
 RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"

@@ -10,9 +10,9 @@ from ipaddress import ip_address, ip_interface, ip_network
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.placement import placement
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.topology.graph.paths import forwarding, pair
 from vswitchctl.topology.nearest import one_of

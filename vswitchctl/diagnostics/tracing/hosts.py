@@ -17,13 +17,13 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.placement import is_here, is_switch, placement
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.placement import is_here, is_switch, placement
-from vswitchctl.model.state import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import split_end
-from vswitchctl.model.trace import SwitchAnswers, SwitchCommand, SwitchCommands
-from vswitchctl.model.views import BridgeView, PortView, View
+from vswitchctl.model.views.common import BridgeView, PortView, View
+from vswitchctl.model.views.trace import SwitchAnswers, SwitchCommand, SwitchCommands
 from vswitchctl.pipeline.cookies import owners_of
 
 API = "/api/v1"

@@ -31,8 +31,8 @@ from vswitchctl.diagnostics.tracing.path import Appctl
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.state import PortKey
-from vswitchctl.model.trace import DroppedPacket, LiveQuery
+from vswitchctl.model.state.resources import PortKey
+from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 from vswitchctl.pipeline.datapath_text import (
     Megaflow,
     Ports,

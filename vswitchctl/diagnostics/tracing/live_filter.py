@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.packet import address_of
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.topology import Link, Topology
-from vswitchctl.model.trace import LiveQuery
+from vswitchctl.model.views.trace import LiveQuery
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.datapath_text import (
     Ports,

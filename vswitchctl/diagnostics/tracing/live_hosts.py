@@ -14,10 +14,10 @@ from pydantic import ValidationError
 from vswitchctl.cluster.api_errors import error_in, error_of
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
+from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.placement import is_switch, placement
-from vswitchctl.model.trace import DroppedPacket, LiveQuery
-from vswitchctl.model.views import Problem
+from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
 MAX_HOSTS: Final = 32
 """One request watches at most this many other hosts. Each of them needs a thread and a connection."""

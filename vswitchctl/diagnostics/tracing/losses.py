@@ -15,11 +15,11 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.site_faults import Block, HostFaults
 from vswitchctl.diagnostics.tracing.walk import Exit, Walk
-from vswitchctl.model.health import HealthView
-from vswitchctl.model.nat import FLOATING_RULE, SOURCE_RULE
-from vswitchctl.model.state import Owner
+from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Uplink
-from vswitchctl.model.trace import FaultView
+from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.trace import FaultView
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.tables import MTU, ROUTE
 

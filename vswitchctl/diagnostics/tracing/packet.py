@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
 from vswitchctl.features.dhcp.trace import addresses_of_service
 from vswitchctl.model.topology import LinuxBridge, Uplink
-from vswitchctl.model.trace import TraceRequest
+from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.queries.nat import outer_owner, sharing_routers
 from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of

@@ -29,7 +29,7 @@ from vswitchctl.features.nat.trace import (
     translated,
     undone,
 )
-from vswitchctl.model.state import OvsPortSpec, PortKey
+from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, TOO_LARGE

@@ -13,9 +13,9 @@ from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.features.port_security.trace import refusal
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE
-from vswitchctl.model.state import Owner
-from vswitchctl.model.trace import Hop, Verdict
+from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.trace import Hop, Verdict
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import MAGIC, Opcode

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from vswitchctl.model.placement import is_switch, placement, tunnel_ends
+from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
 from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, Uplink, Vm
-from vswitchctl.model.verify import AssumptionView, ProtectionView
+from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 
 MAX_NAMES: Final = 5
 """The maximum number of names in the text of one assumption. The field `entities` contains all of them."""

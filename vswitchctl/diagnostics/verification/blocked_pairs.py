@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 from vswitchctl.diagnostics.health.root_causes import root_causes, without_consequences
 from vswitchctl.diagnostics.tracing.losses import fault_view
-from vswitchctl.model.health import HealthView
-from vswitchctl.model.trace import FaultView
-from vswitchctl.model.verify import BlockedView
+from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.trace import FaultView
+from vswitchctl.model.views.verify import BlockedView
 
 
 class BlockedPairs:

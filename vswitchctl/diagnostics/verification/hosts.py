@@ -15,10 +15,10 @@ from vswitchctl.diagnostics.tracing.path import Command
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.health import HealthView
+from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.placement import is_switch, placement
-from vswitchctl.model.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
+from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 
 
 def answers_of(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:

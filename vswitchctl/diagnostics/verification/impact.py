@@ -12,9 +12,9 @@ from vswitchctl.diagnostics.verification.outside import outside_changes
 from vswitchctl.diagnostics.verification.view import decided_by
 from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.state import DesiredState
+from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
+from vswitchctl.model.views.common import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
 from vswitchctl.topology.queries.traffic_classes import Traffic, kinds_of_traffic
 
 

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.model.verify import CounterexampleView, IsolationView
+from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.topology.queries.routing import networks_of
 

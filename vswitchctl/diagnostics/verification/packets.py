@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import OUTSIDE, TTL, UNKNOWN_TYPE, Packet
 from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict, Why
 from vswitchctl.diagnostics.verification.outside import OutsideWay
-from vswitchctl.model.nat import place_in_list
+from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.queries.nat import target
 from vswitchctl.topology.queries.traffic_classes import (

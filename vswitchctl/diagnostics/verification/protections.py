@@ -8,10 +8,10 @@ from typing import NamedTuple
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.model.document.placement import is_here, is_switch, placement
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.placement import is_here, is_switch, placement
-from vswitchctl.model.verify import AssumptionView, ProtectionsView, ProtectionView
+from vswitchctl.model.views.verify import AssumptionView, ProtectionsView, ProtectionView
 
 
 class SiteProtections(NamedTuple):

@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import (
     in_words,
 )
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.verify import CellView, DifferenceView, EndpointsView, TrafficView
+from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 
 
 class Surprise(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.conntrack import Connection
+from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.pipeline.conntrack_text import parse_connections
 
 FEW_ZONES = 8

@@ -10,7 +10,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from vswitchctl.model.nat import HELPERS
+from vswitchctl.model.document.nat import HELPERS
 from vswitchctl.time_scale import scaled
 
 MODPROBE_TIMEOUT = scaled(10)

@@ -22,7 +22,7 @@ from pyroute2.netlink.nfnetlink import nfctsocket as ct
 from vswitchctl.drivers.conntrack.packed import ANSWER, ECHO, Columns, Shape, by_shape, ends, slot
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import ATTRIBUTE, HEADER, NLA_F_NESTED, numbers
-from vswitchctl.model.conntrack import NUMBERS, UDP_TIMEOUT, Connection
+from vswitchctl.model.state.conntrack import NUMBERS, UDP_TIMEOUT, Connection
 from vswitchctl.pipeline.actions import size
 from vswitchctl.pipeline.layout import Layout, Part
 

@@ -8,7 +8,7 @@ from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
-from vswitchctl.model.conntrack import Connection, Ends, Translated
+from vswitchctl.model.state.conntrack import Connection, Ends, Translated
 from vswitchctl.pipeline.layout import Part, Var, number
 
 Columns = dict[str, Sequence[int]]

@@ -17,7 +17,7 @@ from struct import pack
 from typing import NamedTuple
 
 from vswitchctl.drivers.conntrack.packed import ANSWER, ECHO, Columns, Shape, by_shape, ends, slot
-from vswitchctl.model.conntrack import CARRIED, NUMBERS, Connection
+from vswitchctl.model.state.conntrack import CARRIED, NUMBERS, Connection
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, nat, set_field, size
 from vswitchctl.pipeline.layout import Layout, Part, Var

@@ -16,7 +16,7 @@ from typing import Literal, NamedTuple
 from pydantic import BaseModel, ConfigDict
 
 from vswitchctl.compiler.gc_pause import without_collecting
-from vswitchctl.model.conntrack import ASKED, CARRIED, RENEWED, Connection
+from vswitchctl.model.state.conntrack import ASKED, CARRIED, RENEWED, Connection
 from vswitchctl.pipeline.conntrack_text import parse_connection
 
 _OVER = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})

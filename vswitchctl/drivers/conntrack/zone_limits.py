@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
 from vswitchctl.errors import UserError
-from vswitchctl.model.conntrack import ZoneCount
+from vswitchctl.model.state.conntrack import ZoneCount
 
 _LINE = re.compile(r"zone=(\d+),limit=(\d+),count=(\d+)")
 """A line of ct-get-limits: ct_dpif_format_zone_limits in lib/ct-dpif.c."""

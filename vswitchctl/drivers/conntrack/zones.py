@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.packets import packets
-from vswitchctl.model.conntrack import Connection
+from vswitchctl.model.state.conntrack import Connection
 
 if TYPE_CHECKING:
     from vswitchctl.drivers.openflow import OpenFlowDriver

@@ -31,7 +31,7 @@ from vswitchctl.drivers.dnsmasq.instance import (
 from vswitchctl.drivers.dnsmasq.protection import protect
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.state import Owner, ServiceSpec
+from vswitchctl.model.state.resources import Owner, ServiceSpec
 
 KEEPER_SECONDS: Final = 10.0
 """Minimum number of seconds between two starts of a keeper that keeps ending."""

@@ -14,7 +14,7 @@ import libvirt
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import UserError
-from vswitchctl.model.vm_views import Belonging
+from vswitchctl.model.views.vms import Belonging
 
 SHARED_POOLS: Final = frozenset({"netfs", "rbd", "gluster", "sheepdog", "iscsi", "iscsi-direct", "vstorage"})
 """Types of storage pools (libvirt's storage pool format) with volumes that other hosts reach, too."""

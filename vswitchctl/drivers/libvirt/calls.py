@@ -11,7 +11,7 @@ import libvirt
 
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.domains import DEFAULT_MTU, Addresses, Domain
+from vswitchctl.model.state.domains import DEFAULT_MTU, Addresses, Domain
 
 SOURCES: Final[tuple[tuple[Literal["agent", "lease", "arp"], int], ...]] = (
     ("agent", libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT),

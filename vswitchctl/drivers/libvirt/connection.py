@@ -20,7 +20,7 @@ import libvirt
 from vswitchctl.drivers.libvirt.domain_reader import is_incoming, read_domain, read_networks, undescribed
 from vswitchctl.drivers.libvirt.reader_pool import Readers
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.domains import Domain, LibvirtNetwork
+from vswitchctl.model.state.domains import Domain, LibvirtNetwork
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

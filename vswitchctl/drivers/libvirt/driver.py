@@ -20,9 +20,9 @@ from vswitchctl.drivers.libvirt.liveness import LivenessCheck
 from vswitchctl.drivers.libvirt.migrate import abort, migrate
 from vswitchctl.drivers.libvirt.own_networks import define, remove
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.domains import Addresses, Domain, ObservedDomains, Transport, VifKey
 from vswitchctl.model.members import OwnNetwork
-from vswitchctl.model.vm_views import MigrationProgress, MigrationRequest
+from vswitchctl.model.state.domains import Addresses, Domain, ObservedDomains, Transport, VifKey
+from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
-from vswitchctl.model.domains import LibvirtNetwork
 from vswitchctl.model.members import is_ours
+from vswitchctl.model.state.domains import LibvirtNetwork
 
 DIRECTORY: Final = Path("/var/lib/libvirt/dnsmasq")
 

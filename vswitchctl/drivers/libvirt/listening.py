@@ -9,7 +9,7 @@ from typing import Final
 
 from pyroute2.netlink.diag import DiagSocket
 
-from vswitchctl.model.domains import Transport
+from vswitchctl.model.state.domains import Transport
 
 PORTS: Final[tuple[tuple[int, Transport], ...]] = ((16514, "tls"), (16509, "tcp"))
 """libvirt's ports (src/remote/remote_driver.h), the preferred one first."""

@@ -17,7 +17,7 @@ import libvirt
 
 from vswitchctl.drivers.libvirt.belongings import Left, has_emulated_tpm, left_behind, refuse
 from vswitchctl.errors import Aborted, UserError
-from vswitchctl.model.vm_views import MigrationProgress, MigrationRequest
+from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 
 PROGRESS_SECONDS: Final = 0.25
 """Interval of progress queries: libvirt has no event for that."""

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from ipaddress import ip_interface
 from typing import Final
 
-from vswitchctl.model.bridge_port import PortVlan, port_words
-from vswitchctl.model.domains import DomainInterface
+from vswitchctl.model.state.bridge_port import PortVlan, port_words
+from vswitchctl.model.state.domains import DomainInterface
 from vswitchctl.plurals import counted
 
 MAX_XML: Final = 4 * 1024 * 1024

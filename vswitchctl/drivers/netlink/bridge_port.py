@@ -10,7 +10,7 @@ from typing import Final
 from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink.message import HEADER, IFLA, LINK, attribute
-from vswitchctl.model.bridge_port import ISOLATED, PortVlan, port_vlans
+from vswitchctl.model.state.bridge_port import ISOLATED, PortVlan, port_vlans
 
 NESTED: Final = 1 << 15
 IFLA_BRPORT_ISOLATED: Final = 33

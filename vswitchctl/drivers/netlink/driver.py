@@ -30,10 +30,10 @@ from vswitchctl.drivers.netlink.remover import Remover
 from vswitchctl.drivers.netlink.uses import device_uses
 from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.host_device import DeviceUse
-from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.plan import Action, Change, Failure, Kind
-from vswitchctl.model.state import ROOT, ObservedNetlink
+from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
+from vswitchctl.model.state.resources import ROOT, ObservedNetlink
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

@@ -9,7 +9,7 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import LO_INDEX
 from vswitchctl.drivers.netlink.parse import Link
-from vswitchctl.model.state import ROOT, Owner, RouteSpec, VethEnd, parse_alias
+from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, parse_alias
 
 
 @dataclass(frozen=True, slots=True)

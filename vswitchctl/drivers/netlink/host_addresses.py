@@ -21,10 +21,10 @@ from vswitchctl.drivers.netlink.message import ADDRESS, IFA, ROUTE, RTA, RTM_F_C
 from vswitchctl.drivers.netlink.parse import Link, attributes
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work
-from vswitchctl.model.host_device import host_port
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.plan import Action, Change, Kind
-from vswitchctl.model.state import ROOT, HostPortSpec
+from vswitchctl.model.state.host_device import host_port
+from vswitchctl.model.state.resources import ROOT, HostPortSpec
 
 RT_SCOPE_HOST, RT_TABLE_LOCAL, RTNH_F_ONLINK = 254, 255, 4
 RTA_EXPIRES: Final = 23

@@ -12,7 +12,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.ingress_filter import PROGRAMS, IngressFilters, read_filters
 from vswitchctl.drivers.netlink.needed_filters import Need, needed_filters
-from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
+from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
 
 NO_FILTER: Final = (
     "device '{}' lacks the tc filter of vswitchctl. Without this filter, packets from endpoints can reach "

@@ -14,9 +14,9 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
 
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, RT_TABLE_MAIN
 from vswitchctl.drivers.netlink.uses import ON_TOP
-from vswitchctl.model.host_network import HostInterface, HostNetwork, HostRoute
-from vswitchctl.model.link_state import LinkState
-from vswitchctl.model.state import parse_alias
+from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import parse_alias
 
 ARPHRD_ETHER: Final = 1
 """linux/if_arp.h."""

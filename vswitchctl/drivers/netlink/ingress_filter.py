@@ -25,7 +25,7 @@ from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.message import HEADER, NLA_F_NESTED, QDISC, TC_H_INGRESS, attribute, request
 from vswitchctl.drivers.netlink.parse import attributes
-from vswitchctl.model.host_protection import HostFilter
+from vswitchctl.model.state.host_protection import HostFilter
 
 PRIORITY, HANDLE = 1, 0x76
 """The priority and the handle of our filter. The handle is the filter's ownership mark."""

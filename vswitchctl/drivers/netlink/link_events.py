@@ -17,7 +17,7 @@ from vswitchctl.drivers.netlink.parse import (
     parse_address,
     parse_link,
 )
-from vswitchctl.model.state import ROUTE_PROTOCOL
+from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 
 
 def concerns(contents: Contents | None, kind: int, body: bytes) -> bool:

@@ -14,7 +14,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
 
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state.link_state import LinkState
 
 LOG = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 from pyroute2.netlink.rtnl.nsidmsg import nsidmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
-from vswitchctl.model.state import ROUTE_PROTOCOL, RouteSpec
+from vswitchctl.model.state.resources import ROUTE_PROTOCOL, RouteSpec
 
 NLMSG_ERROR, NLMSG_DONE, NLMSG_OVERRUN = 2, 3, 4
 NLA_F_NESTED, NLA_TYPE_MASK = 1 << 15, 0x3FFF

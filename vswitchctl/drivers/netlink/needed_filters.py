@@ -13,8 +13,8 @@ from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.parse import TAP, Link
 from vswitchctl.drivers.netlink.uses import ON_TOP
-from vswitchctl.model.host_protection import ForeignDevices, HostFilter
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter
+from vswitchctl.model.state.resources import Owner
 
 KERNEL_DATAPATH: Final = "openvswitch"
 """The kind of `ovs-system`, which is the master of every port of the kernel datapath."""

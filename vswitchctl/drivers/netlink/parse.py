@@ -43,7 +43,7 @@ from vswitchctl.drivers.netlink.message import (
     TC_H_INGRESS,
     UNFINISHED,
 )
-from vswitchctl.model.state import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
+from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
 
 MADE = ("veth", "bridge")
 """The kinds of links that the driver creates."""

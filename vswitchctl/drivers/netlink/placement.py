@@ -11,7 +11,7 @@ from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.reader import LinkPlace, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import refused
 from vswitchctl.model.plan import Change, Kind
-from vswitchctl.model.state import ROOT, VethEnd, VethSpec
+from vswitchctl.model.state.resources import ROOT, VethEnd, VethSpec
 
 
 @dataclass(slots=True)

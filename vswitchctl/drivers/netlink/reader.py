@@ -24,8 +24,8 @@ from vswitchctl.drivers.netlink.parse import (
     parse_route,
 )
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.host_device import host_port
-from vswitchctl.model.state import (
+from vswitchctl.model.state.host_device import host_port
+from vswitchctl.model.state.resources import (
     ROOT,
     ROUTE_PROTOCOL,
     Device,

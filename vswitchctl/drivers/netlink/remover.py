@@ -8,7 +8,7 @@ from vswitchctl.drivers.netlink import host_addresses, kernel, tap_plugging, und
 from vswitchctl.drivers.netlink.reader import LinkPlace, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import Work, refused
 from vswitchctl.model.plan import Change, Kind
-from vswitchctl.model.state import ROOT
+from vswitchctl.model.state.resources import ROOT
 
 
 class Remover(Work):

@@ -14,7 +14,7 @@ from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import within
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.model.plan import Change
-from vswitchctl.model.state import TunSpec
+from vswitchctl.model.state.resources import TunSpec
 
 
 def replaced(observed: TunSpec, wanted: TunSpec) -> bool:

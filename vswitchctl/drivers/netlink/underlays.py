@@ -16,7 +16,7 @@ from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.plan import Change
-from vswitchctl.model.state import ROOT, RouteSpec, UnderlaySpec
+from vswitchctl.model.state.resources import ROOT, RouteSpec, UnderlaySpec
 from vswitchctl.time_scale import scaled
 
 LOCAL_ROUTE_SECONDS = scaled(1.0)

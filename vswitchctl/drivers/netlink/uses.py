@@ -25,7 +25,7 @@ from vswitchctl.drivers.netlink.message import (
     get_route,
 )
 from vswitchctl.drivers.netlink.parse import Address, attributes, parse_address, parse_link
-from vswitchctl.model.host_device import DeviceUse
+from vswitchctl.model.state.host_device import DeviceUse
 
 IFLA_VLAN_ID: Final = 1
 """linux/if_link.h."""

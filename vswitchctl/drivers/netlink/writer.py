@@ -24,9 +24,16 @@ from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, place, taken
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
-from vswitchctl.model.host_protection import HostFilter
 from vswitchctl.model.plan import Change, Kind
-from vswitchctl.model.state import ROOT, LinuxBridgeSpec, NamespaceSpec, RouteSpec, VethEnd, VethSpec
+from vswitchctl.model.state.host_protection import HostFilter
+from vswitchctl.model.state.resources import (
+    ROOT,
+    LinuxBridgeSpec,
+    NamespaceSpec,
+    RouteSpec,
+    VethEnd,
+    VethSpec,
+)
 
 ALIAS_MOST = 255
 """Maximum length of an interface's alias in bytes: IFALIASZ of linux/if.h without the final NUL."""

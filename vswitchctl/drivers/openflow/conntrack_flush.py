@@ -7,7 +7,7 @@ from struct import pack
 
 from vswitchctl.drivers.openflow.wire import NICIRA, MessageType, message
 from vswitchctl.errors import InternalError
-from vswitchctl.model.conntrack import NUMBERS, Connection, Ends
+from vswitchctl.model.state.conntrack import NUMBERS, Connection, Ends
 
 _CT_FLUSH = 32
 """The subtype of the message among Open vSwitch's extensions."""

@@ -45,10 +45,10 @@ from vswitchctl.drivers.openflow.wire import (
     table_request,
 )
 from vswitchctl.errors import ApplyError, Unreachable
-from vswitchctl.model.conntrack import Connection
-from vswitchctl.model.counters import BridgeCounts, PortCounts
 from vswitchctl.model.flow import FlowKey, FlowTable
 from vswitchctl.model.meter import MeterValue
+from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.counters import BridgeCounts, PortCounts
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.time_scale import scaled
 

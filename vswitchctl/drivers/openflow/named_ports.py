@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence, Set
 
 from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 from vswitchctl.errors import ApplyError, Conflict
-from vswitchctl.model.conntrack import TimeoutResult
 from vswitchctl.model.plan import Action, Change, Failure, Kind
-from vswitchctl.model.queue import PortQueue
-from vswitchctl.model.state import ObservedOvs, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
+from vswitchctl.model.state.conntrack import TimeoutResult
+from vswitchctl.model.state.queue import PortQueue
+from vswitchctl.model.state.resources import ObservedOvs, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
 
 Progress = Callable[[int], None]
 

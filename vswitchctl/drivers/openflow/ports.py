@@ -10,7 +10,7 @@ from struct import Struct
 
 from vswitchctl.drivers.openflow.observed import records
 from vswitchctl.drivers.openflow.wire import HEADER
-from vswitchctl.model.counters import PortCounts
+from vswitchctl.model.state.counters import PortCounts
 
 _STATUS = Struct(">B7xIH2x6s2x16sII")
 """ofp_port_status with its ofp_port, OpenFlow 1.4.1 sections 7.4.3 and 7.2.1: reason, number, length,

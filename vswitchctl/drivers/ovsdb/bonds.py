@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.port_qos import only
-from vswitchctl.model.bond import BondMember, BondState
-from vswitchctl.model.state import BondSpec
+from vswitchctl.model.state.bond import BondMember, BondState
+from vswitchctl.model.state.resources import BondSpec
 
 LACP: Final = {"lacp-time": "fast", "lacp-fallback-ab": "true"}
 """Port.other_config with LACP: the other switch is asked for a message each second, and counts as lost after

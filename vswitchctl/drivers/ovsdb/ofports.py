@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Final
 
-from vswitchctl.model.state import Owner, PortKey
+from vswitchctl.model.state.resources import Owner, PortKey
 
 MOST: Final = 0xDFFF
 """Highest number; ofport_request goes up to 65,279, ovs-vswitchd.conf.db(5), but plans use those above."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from vswitchctl.model.queue import Guarantee, QueuesSpec
-from vswitchctl.model.state import OWNER_KEY, OvsPortSpec, Owner, parse_owner
+from vswitchctl.model.state.queue import Guarantee, QueuesSpec
+from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, Owner, parse_owner
 
 KEEP_TC: Final = "linux-noop"
 """QoS.type with which Open vSwitch keeps the tc settings of a port's device. Without it, any qdisc is deleted

@@ -12,8 +12,8 @@ from uuid import UUID
 from vswitchctl.drivers.ovsdb.bonds import bond_state, parse_bond, without_link
 from vswitchctl.drivers.ovsdb.port_qos import mark, only, parse_queues, qos_drift
 from vswitchctl.drivers.ovsdb.vifs import parse_vif, vlan_words
-from vswitchctl.model.bond import BondState
-from vswitchctl.model.state import (
+from vswitchctl.model.state.bond import BondState
+from vswitchctl.model.state.resources import (
     Foreign,
     ObservedOvs,
     OvsBridgeSpec,

@@ -12,7 +12,7 @@ from typing import Any
 
 from vswitchctl.drivers.ovsdb.port_qos import mark, only
 from vswitchctl.errors import Conflict
-from vswitchctl.model.state import OWNER_KEY, OvsPortSpec, VifMarks
+from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
 DOMAIN_KEY, FORMER_KEY = "vswitchctl-domain", "vswitchctl-former"
 """external_ids of a virtual machine's Interface in addition to those of ovs-vswitchd.conf.db(5)."""

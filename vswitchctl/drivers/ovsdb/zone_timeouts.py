@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Set
 from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.select import Row, select, transact
-from vswitchctl.model.conntrack import UDP_TIMEOUT, TimeoutResult
+from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
 
 MARK: Final = "vswitchctl-timeouts"
 """This key in external_ids is the ownership mark. The rows serve all topologies of the host."""

@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.plan import Change, Failure
-from vswitchctl.model.state import RouteSpec
+from vswitchctl.model.state.resources import RouteSpec
 
 TRIES = 3
 """Maximum attempts: ovs-vswitchd refuses a route out of a bridge until its main loop has seen its address."""

@@ -7,7 +7,7 @@ from ipaddress import ip_network
 from typing import Final
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.policy import MAX_ACLS, MAX_RULES, Peer, Rule
+from vswitchctl.model.document.acl import MAX_ACLS, MAX_RULES, Peer, Rule
 from vswitchctl.model.topology import (
     Group,
     Interface,

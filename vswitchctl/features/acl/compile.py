@@ -9,9 +9,9 @@ from typing import NamedTuple, cast
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.memo import same
-from vswitchctl.model.policy import MAX_RULES, Peer, Rule
+from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
 from vswitchctl.model.rule_places import NO_PLACES, Places, places_in
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
 from vswitchctl.model.topology import EndpointNode, Group, Topology
 from vswitchctl.pipeline import fields as f

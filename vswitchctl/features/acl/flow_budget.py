@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from vswitchctl.features.acl.compile import AclSets
-from vswitchctl.model.policy import Peer
+from vswitchctl.model.document.acl import Peer
 from vswitchctl.model.switch import AclRule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding

@@ -15,7 +15,7 @@ from operator import xor
 from typing import Final, NamedTuple
 
 from vswitchctl.features.acl.rule_matches import PeerAddresses, Ranges, ip_versions, services, split
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 
 BASE_STEPS: Final = 200_000

@@ -15,10 +15,10 @@ from typing import Any
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.events import EventKind, EventView, FieldValue, NewEvent
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.policy import Rule
-from vswitchctl.model.views import AclLogLine
+from vswitchctl.model.views.common import AclLogLine
+from vswitchctl.model.views.events import EventKind, EventView, FieldValue, NewEvent
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.ip import frame_words
 from vswitchctl.pipeline.punt import PacketIn, PacketOut

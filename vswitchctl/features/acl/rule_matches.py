@@ -13,7 +13,7 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Final
 
-from vswitchctl.model.policy import Peer, Rule
+from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.acl_verdicts import BITS, parsed
 from vswitchctl.topology.queries.traffic_classes import NUMBERS, spans

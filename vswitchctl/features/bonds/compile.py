@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from vswitchctl.model.state import BondSpec, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
+from vswitchctl.model.state.resources import BondSpec, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
 from vswitchctl.model.topology import Bond, device_name
 
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
-from vswitchctl.model.bond import BondState
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.bond import BondState
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.conntrack import ZoneCount
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.doctor import FindingView
 
 SETTINGS = {
     "netdev": "ovs-appctl dpctl/ct-set-maxconns SIZE",

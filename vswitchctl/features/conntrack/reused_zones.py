@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state import OvsBridgeSpec, Owner
+from vswitchctl.model.state.resources import OvsBridgeSpec, Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.zones import ZoneUse, into_zones, without_zones, zone_uses
 

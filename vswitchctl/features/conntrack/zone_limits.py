@@ -23,9 +23,9 @@ from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.model.conntrack import ZoneCount
 from vswitchctl.model.intent import Intent, nodes_at, zone_parts
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher

@@ -12,8 +12,8 @@ from typing import Final
 from vswitchctl.features.dhcp import option_encoding as option
 from vswitchctl.features.dhcp.option_encoding import UnservableOption, encode_option
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, declared_options
-from vswitchctl.model.dhcp import ClientDhcp, Dhcp
-from vswitchctl.model.lease_time import lease_seconds, parse_seconds
+from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
+from vswitchctl.model.document.lease_time import lease_seconds, parse_seconds
 from vswitchctl.model.topology import Network, Topology
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject

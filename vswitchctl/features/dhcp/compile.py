@@ -14,8 +14,8 @@ from vswitchctl.compiler.endpoints import link_local, mac_number
 from vswitchctl.features.dhcp.compile_options import OWN_OPTIONS, client_lines, client_tag, subnet_lines
 from vswitchctl.features.dhcp.reply_options import NetworkReplies
 from vswitchctl.memo import Latest
-from vswitchctl.model.dhcp import Dhcp
-from vswitchctl.model.state import Owner, ServiceSpec
+from vswitchctl.model.document.dhcp import Dhcp
+from vswitchctl.model.state.resources import Owner, ServiceSpec
 from vswitchctl.model.switch import ServedAddress, SwitchService
 from vswitchctl.model.topology import Bridge, Topology, device_name
 from vswitchctl.topology.graph.mtu import network_mtus

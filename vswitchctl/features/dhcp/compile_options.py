@@ -7,7 +7,7 @@ from typing import Final
 
 from vswitchctl.features.dhcp import option_encoding as option
 from vswitchctl.features.dhcp.reply_options import NetworkReplies, Reply
-from vswitchctl.model.dhcp import ClientDhcp
+from vswitchctl.model.document.dhcp import ClientDhcp
 from vswitchctl.topology.queries.dhcp import Reservation
 from vswitchctl.topology.queries.routing import AnyNetwork
 

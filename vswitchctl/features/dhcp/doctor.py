@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.features.dhcp.checks_values import value_errors
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted
 from vswitchctl.topology.loading.marked_data import entity_of, path_text
 

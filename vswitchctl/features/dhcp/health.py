@@ -12,8 +12,8 @@ from vswitchctl.diagnostics.health.services.topology_cache import is_applied
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
 from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog
-from vswitchctl.model.health import Blockage, Health, HealthView
-from vswitchctl.model.state import DesiredState, Owner, PortKey
+from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
+from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
 

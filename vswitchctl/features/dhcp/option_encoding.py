@@ -13,8 +13,8 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final, NamedTuple
 
-from vswitchctl.model.dhcp import OF_ADDRESSES
-from vswitchctl.model.lease_time import MAX_SECONDS, parse_seconds
+from vswitchctl.model.document.dhcp import OF_ADDRESSES
+from vswitchctl.model.document.lease_time import MAX_SECONDS, parse_seconds
 
 NETMASK, ROUTER, DNS_SERVERS, HOST_NAME, DOMAIN_NAME, MTU, BROADCAST, NTP = 1, 3, 6, 12, 15, 26, 28, 42
 LEASE_TIME, RENEWAL_TIME, REBINDING_TIME, TFTP_SERVER, BOOT_FILE, CLIENT_FQDN = 51, 58, 59, 66, 67, 81

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.drivers.dnsmasq.instance import find_dnsmasq
 from vswitchctl.errors import UserError
-from vswitchctl.model.state import DesiredState
+from vswitchctl.model.state.resources import DesiredState
 
 
 def service_warnings(topology: str, desired: DesiredState) -> Iterator[str]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.trace import TraceRequest
+from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.topology.queries.dhcp import interface_identifier, service_addresses
 
 DNS_PORT: Final = "53"

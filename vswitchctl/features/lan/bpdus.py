@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.topology import Uplink
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.features.nat.compile import NatPlan
-from vswitchctl.model.state import AnsweredGateway, Facts, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.state.resources import AnsweredGateway, Facts, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Switch
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.graph.paths import Forwarding, Wires, wires

@@ -16,7 +16,7 @@ from typing import Final
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.l2 import copies_to
 from openflow_apps.learning import rarp_announcement
-from vswitchctl.model.state import AnsweredGateway
+from vswitchctl.model.state.resources import AnsweredGateway
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.worker import Worker

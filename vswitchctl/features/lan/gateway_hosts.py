@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import networkx as nx
 
-from vswitchctl.model.placement import is_switch, placement
+from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import Wires
 from vswitchctl.topology.graph.physical_lans import is_lan

@@ -7,7 +7,7 @@ from functools import cache
 from typing import NamedTuple
 
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
-from vswitchctl.model.placement import daemons, is_here
+from vswitchctl.model.document.placement import daemons, is_here
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import entries, wires
 from vswitchctl.topology.queries.routing import routed_subnets

@@ -10,11 +10,11 @@ from vswitchctl.diagnostics.health.underlay.layout import Layouts, UplinkPlace, 
 from vswitchctl.diagnostics.health.underlay.switch_state import read_switch
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.bonds.health import LacpNegotiations
-from vswitchctl.model.bond import LACP_REMEDY, BondState
-from vswitchctl.model.health import Blockage, Health, HealthView
-from vswitchctl.model.link_state import LinkState
-from vswitchctl.model.placement import is_switch
-from vswitchctl.model.state import ObservedOvs
+from vswitchctl.model.document.placement import is_switch
+from vswitchctl.model.state.bond import LACP_REMEDY, BondState
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import ObservedOvs
+from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.reconcile.loop import Loop
 
 

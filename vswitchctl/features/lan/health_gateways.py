@@ -11,10 +11,10 @@ from vswitchctl.diagnostics.health.observer import HostSnapshot
 from vswitchctl.diagnostics.health.routing.causes import uplink_causes
 from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
 from vswitchctl.memo import Latest
-from vswitchctl.model.health import Health, HealthView, switch_cause, vlan_cause
-from vswitchctl.model.placement import layout_parts
-from vswitchctl.model.state import Owner
+from vswitchctl.model.document.placement import layout_parts
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.health import Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled

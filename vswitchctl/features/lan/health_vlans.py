@@ -13,10 +13,10 @@ from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
 from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths
 from vswitchctl.memo import Latest
-from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
+from vswitchctl.model.document.placement import is_switch
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.link_state import LinkState
-from vswitchctl.model.placement import is_switch
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires

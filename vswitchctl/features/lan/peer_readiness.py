@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import NotFound, VswitchctlError
 from vswitchctl.model.hosts import Question
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.views import PartView, Status
+from vswitchctl.model.views.common import PartView, Status
 from vswitchctl.time_scale import scaled
 
 READINESS_TIMEOUT: Final = scaled(0.8)

@@ -13,7 +13,7 @@ from openflow_apps.vlan_probe import TOKEN_SIZE, local_probe, request, token_of
 from vswitchctl.diagnostics.health.underlay.layout import UplinkPlace
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.derived_macs import vlan_probe_station
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut
 from vswitchctl.time_scale import scaled
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from vswitchctl.model.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import (
     JoiningNic,
@@ -17,8 +17,8 @@ from vswitchctl.model.members import (
     network_uuid,
     node_name,
 )
-from vswitchctl.model.placement import HOME
-from vswitchctl.model.state import Owner, Remark
+from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.members import OTHER_TENANT, bridge_for

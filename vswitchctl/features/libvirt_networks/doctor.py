@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.features.libvirt_networks.compile import network_states, obsolete, own_networks
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.domains import ObservedDomains
 from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.views.doctor import FindingView
 
 _finding = partial(FindingView, area="libvirt", level="warning")
 

@@ -11,9 +11,9 @@ from functools import partial
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
 from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache
-from vswitchctl.model.health import Health, HealthView
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
+from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.vm_references import VmReference, vm_references
 

@@ -24,14 +24,14 @@ from vswitchctl.features.libvirt_networks.compile import (
 )
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import Latest, same
-from vswitchctl.model.domains import ObservedDomains
-from vswitchctl.model.events import EventKind, NewEvent
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.intent import Intent
 from vswitchctl.model.members import JoiningNic, Member, OwnNetwork, RefusedClaim
 from vswitchctl.model.moves import Arrival
-from vswitchctl.model.placement import placement
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Vm
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled

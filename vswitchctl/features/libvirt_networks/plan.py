@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.features.libvirt_networks.compile import own_networks
-from vswitchctl.model.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import OwnNetwork
-from vswitchctl.model.state import DesiredState
-from vswitchctl.model.views import ChangeView, PlanView
+from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.resources import DesiredState
+from vswitchctl.model.views.common import ChangeView, PlanView
 
 KIND = "libvirt-network"
 

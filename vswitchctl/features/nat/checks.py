@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_address, ip_network
 from operator import itemgetter
 
-from vswitchctl.model.nat import Forward, Range
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.nat import Forward, Range
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Network, Router, split_end
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject

@@ -14,8 +14,8 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.features.acl.compile import PROTOCOLS
 from vswitchctl.features.routing.compile import declared_macs, router_numbers
-from vswitchctl.model.nat import Range, pool_range
-from vswitchctl.model.state import OvsState, Owner
+from vswitchctl.model.document.nat import Range, pool_range
+from vswitchctl.model.state.resources import OvsState, Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, Switch, SwitchNat
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.topology.graph.paths import Forwarding, Wires

@@ -7,9 +7,15 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.telemetry.counts import Counts
+from vswitchctl.model.document.nat import (
+    EXHAUSTED_RULE,
+    FLOATING_RULE,
+    FORWARD_RULE,
+    INSIDE_SOURCE_RULE,
+    SOURCE_RULE,
+)
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE, SOURCE_RULE
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie, rule_number, without_rule
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_DONE
 

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
+from vswitchctl.model.document.nat import EXHAUSTED_RULE, MAX_POOL, pool_range
 from vswitchctl.model.intent import Intent
-from vswitchctl.model.nat import EXHAUSTED_RULE, MAX_POOL, pool_range
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.time_scale import scaled
 

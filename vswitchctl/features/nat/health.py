@@ -15,9 +15,9 @@ from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter, pooled
-from vswitchctl.model.conntrack import ZoneCount
-from vswitchctl.model.health import Blockage, Health, HealthView
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.nat import leaves_by_an_endpoint, lone_addresses

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
-from vswitchctl.model.conntrack import Connection
-from vswitchctl.model.nat import HELPER_MARK_BIT, HELPERS, Range, pool_range
+from vswitchctl.model.document.nat import HELPER_MARK_BIT, HELPERS, Range, pool_range
+from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, target
 

@@ -12,9 +12,9 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from typing import NamedTuple
 
-from vswitchctl.model.connection_views import MacView
-from vswitchctl.model.doctor_views import FindingView
 from vswitchctl.model.intent import Intent
+from vswitchctl.model.views.connections import MacView
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.topology.graph.paths import wires
 
 CHECK = "doubled"

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from vswitchctl.features.qos.checks_guaranteed_rates import guarantees, may_be_kernel
 from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, unqueued
-from vswitchctl.model.limits import BothWays, burst_bits, rate_bits
+from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
+from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Vm, split_end
-from vswitchctl.model.vlan_interfaces import tag_of
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.loading.marked_data import Path
 

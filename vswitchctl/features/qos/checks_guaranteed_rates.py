@@ -13,7 +13,7 @@ from vswitchctl.features.qos.guaranteed_rates import (
     queued_ports,
     unqueued,
 )
-from vswitchctl.model.queue import rate_text
+from vswitchctl.model.state.queue import rate_text
 from vswitchctl.model.topology import Bridge, Topology, Uplink
 from vswitchctl.plurals import counted
 from vswitchctl.topology.checks.subject import Issue, Subject

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from vswitchctl.features.qos.compile_queues import queue_number
-from vswitchctl.model.limits import BothWays, burst_bits, dscp_number, rate_bits
-from vswitchctl.model.state import Owner
+from vswitchctl.model.document.qos import BothWays, burst_bits, dscp_number, rate_bits
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits
 from vswitchctl.model.topology import Qos, Topology
 

@@ -18,9 +18,9 @@ from vswitchctl.features.qos.guaranteed_rates import (
     unqueued,
 )
 from vswitchctl.memo import Latest
-from vswitchctl.model.placement import local_part
-from vswitchctl.model.queue import Guarantee, QueuesSpec
-from vswitchctl.model.state import Facts, OvsState, Owner, Remark
+from vswitchctl.model.document.placement import local_part
+from vswitchctl.model.state.queue import Guarantee, QueuesSpec
+from vswitchctl.model.state.resources import Facts, OvsState, Owner, Remark
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.topology.queries.current_hosts import expected
 

@@ -12,8 +12,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from vswitchctl.model.limits import rate_bits
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.document.qos import rate_bits
 from vswitchctl.model.topology import Bridge, Qos, Topology, Uplink
 from vswitchctl.topology.graph.components import components
 

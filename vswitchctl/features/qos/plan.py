@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection, Mapping
 from vswitchctl.compiler.wiring import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.guaranteed_rates import QueuedPort, attachments, may_have_queues, queued_ports
-from vswitchctl.model.queue import rate_text
-from vswitchctl.model.state import Facts, ObservedOvs
+from vswitchctl.model.state.queue import rate_text
+from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology, Uplink
 
 

@@ -8,9 +8,9 @@ from typing import Literal
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
-from vswitchctl.model.connection_views import MeterView, QueueView
 from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
-from vswitchctl.model.queue import PortQueue
+from vswitchctl.model.state.queue import PortQueue
+from vswitchctl.model.views.connections import MeterView, QueueView
 from vswitchctl.pipeline.meters import meter_parts, meter_text
 
 Direction = Literal["in", "out"]

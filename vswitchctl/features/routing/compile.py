@@ -10,7 +10,7 @@ from typing import NamedTuple
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.acl.compile import Numbers
 from vswitchctl.features.routing.compile_virtual_ips import FloatingAddresses
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.topology.graph.paths import Wires

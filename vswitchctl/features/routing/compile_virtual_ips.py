@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, Prefix
 from vswitchctl.model.topology import Interface, Router, Topology
 from vswitchctl.topology.queries.acl_verdicts import BITS

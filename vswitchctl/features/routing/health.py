@@ -12,11 +12,11 @@ from vswitchctl.diagnostics.health.routing.causes import host_causes, uplink_cau
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
-from vswitchctl.model.health import Blockage, Health, HealthView, switch_cause, vlan_cause
-from vswitchctl.model.placement import daemons
-from vswitchctl.model.state import Owner
+from vswitchctl.model.document.placement import daemons
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.topology import Topology, Uplink, split_end
+from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
 from vswitchctl.reconcile.loop import Loop
 
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Any
 
+from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE
-from vswitchctl.model.object_views import NatView, RouteView
 from vswitchctl.model.topology import Router, Topology
+from vswitchctl.model.views.objects import NatView, RouteView
 from vswitchctl.topology.addresses.ranges import Span
 from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, target
 from vswitchctl.topology.queries.routing import routed_subnets

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
-from vswitchctl.model.placement import TunnelEnd, placement, tunnel_addresses, tunnel_ends
-from vswitchctl.model.state import Owner, RouteSpec, TunnelEnds, TunnelSpec
+from vswitchctl.model.document.placement import TunnelEnd, placement, tunnel_addresses, tunnel_ends
+from vswitchctl.model.state.resources import Owner, RouteSpec, TunnelEnds, TunnelSpec
 from vswitchctl.model.topology import Host, Topology, link_name
 
 

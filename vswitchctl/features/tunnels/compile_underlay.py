@@ -11,7 +11,7 @@ from itertools import groupby
 from operator import attrgetter
 
 from vswitchctl.compiler.flows import FlowCompiler
-from vswitchctl.model.state import (
+from vswitchctl.model.state.resources import (
     DesiredState,
     Device,
     Facts,

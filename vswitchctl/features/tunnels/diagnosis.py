@@ -7,9 +7,9 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
-from vswitchctl.model.host_facts import Echo
-from vswitchctl.model.link_state import LinkState
-from vswitchctl.model.state import Device
+from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Host
 
 

@@ -12,11 +12,11 @@ from vswitchctl.features.tunnels.diagnosis import (
     diagnose_mtu,
     diagnose_own_end,
 )
-from vswitchctl.model.doctor_views import FindingView
-from vswitchctl.model.host_facts import HostFacts
+from vswitchctl.model.document.placement import placement, tunnel_addresses, tunnel_ends
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.placement import placement, tunnel_addresses, tunnel_ends
+from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted
 
 MTU_CHECK: Final = "MTU between hosts"

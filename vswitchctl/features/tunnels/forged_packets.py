@@ -12,7 +12,7 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.model.state import Device, OvsState, PortKey, TunnelEnds
+from vswitchctl.model.state.resources import Device, OvsState, PortKey, TunnelEnds
 from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
 
 

@@ -23,12 +23,12 @@ from vswitchctl.features.tunnels.diagnosis import (
     diagnose_own_end,
     diagnose_undeclared_underlay,
 )
-from vswitchctl.model.health import Blockage, Health, HealthView, host_cause, switch_cause
-from vswitchctl.model.host_facts import Echo
+from vswitchctl.model.document.placement import is_switch
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.link_state import LinkState
-from vswitchctl.model.placement import is_switch
-from vswitchctl.model.state import ObservedOvs, PortKey
+from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import ObservedOvs, PortKey
+from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import OVERHEAD

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler
 from vswitchctl.features.tunnels.forged_packets import host_tunnels
-from vswitchctl.model.state import Facts, TunnelEnds
+from vswitchctl.model.state.resources import Facts, TunnelEnds
 from vswitchctl.pipeline.app import App
 
 

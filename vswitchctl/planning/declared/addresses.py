@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from functools import cache
 
 from vswitchctl.errors import Conflict
+from vswitchctl.model.document.lease_time import lease_seconds
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.lease_time import lease_seconds
 from vswitchctl.model.members import Member
-from vswitchctl.model.plan_views import AddressChange
 from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
+from vswitchctl.model.views.plan import AddressChange
 from vswitchctl.topology.addresses.automatic import NetworkAddresses
 from vswitchctl.topology.members import effective
 from vswitchctl.topology.queries.dhcp import lease_time_of

@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple
 
 from pydantic import BaseModel
 
-from vswitchctl.model.nat import Forward
-from vswitchctl.model.plan_views import DeclaredChange, FieldChange
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.topology import Interface, Link, Namespace, Router, Topology, link_name
+from vswitchctl.model.views.plan import DeclaredChange, FieldChange
 from vswitchctl.planning.declared.pairing import pair_ordered, pair_unordered
 from vswitchctl.planning.declared.values import field_changes, written, written_keys
 from vswitchctl.topology.queries.routing import default_gateways

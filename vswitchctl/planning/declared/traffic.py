@@ -15,8 +15,8 @@ from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.impact import count_pairs, joint_classes
 from vswitchctl.diagnostics.verification.outside import outside_ways
-from vswitchctl.model.plan_views import TrafficChange
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.plan import TrafficChange
 from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words
 from vswitchctl.topology.queries.acl_verdicts import Rulings
 from vswitchctl.topology.queries.traffic_classes import Traffic

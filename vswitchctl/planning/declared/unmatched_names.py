@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.plan_views import NameUse, UnmatchedName
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.plan import NameUse, UnmatchedName
 from vswitchctl.topology.nearest import nearest
 from vswitchctl.topology.queries.vm_references import (
     VmReference,

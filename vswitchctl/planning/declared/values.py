@@ -11,11 +11,18 @@ from typing import Any, Final
 
 from pydantic import BaseModel
 
-from vswitchctl.model.dhcp import Dhcp
-from vswitchctl.model.limits import BothWays, BurstBothWays, RateBothWays, burst_bits, dscp_number, rate_bits
-from vswitchctl.model.plan_views import FieldChange
-from vswitchctl.model.policy import Log, Peer
+from vswitchctl.model.document.acl import Log, Peer
+from vswitchctl.model.document.dhcp import Dhcp
+from vswitchctl.model.document.qos import (
+    BothWays,
+    BurstBothWays,
+    RateBothWays,
+    burst_bits,
+    dscp_number,
+    rate_bits,
+)
 from vswitchctl.model.topology import Interface
+from vswitchctl.model.views.plan import FieldChange
 
 UNORDERED_KEYS: Final = frozenset(
     {

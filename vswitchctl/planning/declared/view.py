@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.plan_views import DeclaredPlan
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.plan import DeclaredPlan
 from vswitchctl.planning.declared.addresses import address_changes
 from vswitchctl.planning.declared.difference import Declaration, declared_changes
 from vswitchctl.planning.declared.traffic import traffic_changes

@@ -6,7 +6,7 @@ from collections import ChainMap
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from vswitchctl.model.state import DesiredState, ObservedOvs, OvsBridgeSpec, OvsState
+from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsBridgeSpec, OvsState
 from vswitchctl.reconcile.passes import Outcome, Pass
 
 

@@ -7,8 +7,8 @@ import logging
 from collections.abc import Mapping
 from pathlib import Path
 
-from vswitchctl.model.placement import RemoteSwitch
-from vswitchctl.model.state import Owner, parse_owner
+from vswitchctl.model.document.placement import RemoteSwitch
+from vswitchctl.model.state.resources import Owner, parse_owner
 from vswitchctl.pki.private_file import write_private
 
 LOG = logging.getLogger(__name__)

@@ -15,12 +15,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from vswitchctl.memo import same
-from vswitchctl.model.host_device import DeviceUse
-from vswitchctl.model.host_protection import DeviceProtection, ForeignDevices, Repair
+from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.plan import Change, Failure
-from vswitchctl.model.state import NetlinkState, ObservedNetlink, OvsBridgeSpec, Owner
+from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
+from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, OvsBridgeSpec, Owner
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, Watcher
 from vswitchctl.reconcile.protocol import Progress

@@ -9,7 +9,7 @@ from ipaddress import ip_network
 from itertools import accumulate
 from typing import NamedTuple
 
-from vswitchctl.model.address_ranges import bounds
+from vswitchctl.model.document.address_ranges import bounds
 
 
 class Span(NamedTuple):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
 from itertools import pairwise
 
-from vswitchctl.model.spellings import as_numbers
+from vswitchctl.model.document.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject

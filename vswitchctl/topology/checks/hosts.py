@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_interface
 
-from vswitchctl.model.placement import UDP_PORTS, placement, tunnel_ends
+from vswitchctl.model.document.placement import UDP_PORTS, placement, tunnel_ends
 from vswitchctl.model.topology import Bridge, Host, Overlay, Spanning, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import networkx as nx
 
+from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.topology import (
     Bridge,
     EndpointNode,
@@ -19,7 +20,6 @@ from vswitchctl.model.topology import (
     link_name,
     split_end,
 )
-from vswitchctl.model.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import list_some

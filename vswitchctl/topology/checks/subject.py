@@ -9,6 +9,7 @@ from functools import cached_property
 from ipaddress import ip_interface
 from typing import NamedTuple
 
+from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (
     EndpointNode,
     Interface,
@@ -22,7 +23,6 @@ from vswitchctl.model.topology import (
     Vm,
     split_end,
 )
-from vswitchctl.model.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.document import Severity
 from vswitchctl.topology.graph.partitions import Partitions
 from vswitchctl.topology.graph.paths import Wires, wires

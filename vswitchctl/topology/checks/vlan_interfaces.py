@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.document.vlan_interfaces import base_of, carrier_of, tag_of
 from vswitchctl.model.topology import VLAN_MAX, VLAN_MIN, Bridge, EndpointNode, Vm
-from vswitchctl.model.vlan_interfaces import base_of, carrier_of, tag_of
 from vswitchctl.topology.checks.subject import Issue, Subject
 
 

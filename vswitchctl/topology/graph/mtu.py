@@ -13,10 +13,17 @@ from ipaddress import ip_interface
 from typing import Final, NamedTuple
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.domains import VifKey
-from vswitchctl.model.placement import HOME, is_switch, layout_parts, placement, remote_switches, tunnel_ends
+from vswitchctl.model.document.placement import (
+    HOME,
+    is_switch,
+    layout_parts,
+    placement,
+    remote_switches,
+    tunnel_ends,
+)
+from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.topology import Host, Topology, Vm
-from vswitchctl.model.vlan_interfaces import nic_of
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.nat import sharing_routers
 from vswitchctl.topology.queries.routing import router_of

@@ -15,7 +15,7 @@ from itertools import chain
 
 import networkx as nx
 
-from vswitchctl.model.placement import placement
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 
 Lans = Mapping[str, Mapping[str, str]]

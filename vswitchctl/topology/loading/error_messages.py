@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from pydantic_core import ErrorDetails
 
-from vswitchctl.model.policy import MOST_LINES
+from vswitchctl.model.document.acl import MOST_LINES
 from vswitchctl.model.topology import (
     MTU_MAX,
     MTU_MIN,

@@ -14,7 +14,7 @@ from typing import Any, Final, cast
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
 from vswitchctl.topology.loading.error_messages import in_words, kind_of

@@ -7,7 +7,7 @@ from pathlib import Path as FilePath
 from typing import Any
 
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.model.node_change import NodeDocument, is_of
+from vswitchctl.model.document.node_change import NodeDocument, is_of
 from vswitchctl.model.topology import EndpointNode
 from vswitchctl.topology.document import Finding, in_order
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, mark

@@ -7,10 +7,10 @@ from typing import Final
 
 from pydantic import BaseModel
 
-from vswitchctl.model.dhcp import ClientDhcp, Dhcp, DhcpRoute
-from vswitchctl.model.limits import RateBothWays, Storm
-from vswitchctl.model.nat import Forward
-from vswitchctl.model.policy import Log, Peer, Rule
+from vswitchctl.model.document.acl import Log, Peer, Rule
+from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp, DhcpRoute
+from vswitchctl.model.document.nat import Forward
+from vswitchctl.model.document.qos import RateBothWays, Storm
 from vswitchctl.model.topology import (
     AllowedPair,
     Bond,

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
-from vswitchctl.model.policy import Peer, Rule
+from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.traffic_classes import (
     ECHO,

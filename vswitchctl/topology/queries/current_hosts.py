@@ -14,9 +14,9 @@ from typing import NamedTuple, cast
 import networkx as nx
 
 from vswitchctl.memo import Latest
+from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.moves import Move
-from vswitchctl.model.placement import layout_parts, placement
 from vswitchctl.model.topology import (
     SEPARATE,
     Bridge,

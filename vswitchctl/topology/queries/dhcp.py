@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_interface
 from typing import Final, NamedTuple
 
-from vswitchctl.model.dhcp import ClientDhcp, Dhcp
-from vswitchctl.model.lease_time import DEFAULT_LEASE_TIME
+from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
+from vswitchctl.model.document.lease_time import DEFAULT_LEASE_TIME
 from vswitchctl.model.topology import EndpointNode, Network, Topology, split_end
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.queries.nat import outer_addresses, sharing_routers

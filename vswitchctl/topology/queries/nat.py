@@ -12,7 +12,7 @@ from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.nat import Forward, Range, pool_range
+from vswitchctl.model.document.nat import Forward, Range, pool_range
 from vswitchctl.model.topology import EndpointNode, Router, Topology
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference, split_reference_port
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
-from vswitchctl.model.policy import Rule
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 
 ICMP, TCP, UDP, SCTP, ICMPV6 = 1, 6, 17, 132, 58

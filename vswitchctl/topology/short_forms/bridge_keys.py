@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.model.vlan_interfaces import base_of, tag_of
+from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, shown
 from vswitchctl.topology.loading.unknown_keys import NODES

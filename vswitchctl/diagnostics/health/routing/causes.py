@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.health import host_cause, switch_cause, uplink_cause
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.health import host_cause, switch_cause, uplink_cause
 
 
 def host_causes(host: str) -> tuple[str, ...]:

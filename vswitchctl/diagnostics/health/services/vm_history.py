@@ -8,7 +8,7 @@ from contextlib import suppress
 from ipaddress import ip_address
 from math import inf
 
-from vswitchctl.model.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 
 _Run = tuple[str, str, str, str, bool]

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
 from vswitchctl.diagnostics.health.services.vm_expectations import ExpectedInterface, RefusedNic
-from vswitchctl.model.domains import Domain, DomainInterface
-from vswitchctl.model.health import Health
+from vswitchctl.model.state.domains import Domain, DomainInterface
+from vswitchctl.model.views.health import Health
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.document.placement import is_switch, remote_switches
 from vswitchctl.model.intent import Stored
-from vswitchctl.model.placement import is_switch, remote_switches
-from vswitchctl.model.state import ObservedOvs
+from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.reconcile.loop import Loop
 
 

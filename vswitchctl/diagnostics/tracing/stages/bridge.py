@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.stages.policy import acl_stage, limit_stage
 from vswitchctl.diagnostics.tracing.stages.routing import nat_stage, router_stage
 from vswitchctl.diagnostics.tracing.verdict import is_foreign
-from vswitchctl.model.trace import Stage, StageKind
+from vswitchctl.model.views.trace import Stage, StageKind
 from vswitchctl.pipeline import tables
 
 _TABLES: Final[dict[StageKind, tuple[tables.Table, ...]]] = {

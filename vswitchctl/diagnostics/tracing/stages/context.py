@@ -10,9 +10,9 @@ from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Decision, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.trace import Stage, StageKind
+from vswitchctl.model.views.trace import Stage, StageKind
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.words import Names

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.model.state import PortKey
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import LinuxBridge, Uplink
-from vswitchctl.model.trace import Stage
+from vswitchctl.model.views.trace import Stage
 
 _ENCAPSULATIONS = {"vxlan": "VXLAN", "geneve": "Geneve"}
 

@@ -6,8 +6,8 @@ import re
 
 from vswitchctl.diagnostics.tracing.packet import BROADCAST
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.model.state import Owner
-from vswitchctl.model.trace import Stage, StageKind
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.trace import Stage, StageKind
 from vswitchctl.pipeline.registers import ACL_SET
 from vswitchctl.pipeline.tables import ACL_FROM, ACL_TO, QOS_FROM, QOS_TO, STORM, UNKNOWN_STORM
 from vswitchctl.plurals import counted

@@ -5,9 +5,9 @@ from __future__ import annotations
 from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.features.nat.trace import Translation
-from vswitchctl.model.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
-from vswitchctl.model.state import Owner
-from vswitchctl.model.trace import Stage
+from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.punt import Opcode
 from vswitchctl.pipeline.registers import PUNT_REASON, ROUTER
 from vswitchctl.pipeline.tables import ACL_SET_TO, CT_TO, FLOATING, MTU, NAT_IN, NEIGHBOUR, ROUTE

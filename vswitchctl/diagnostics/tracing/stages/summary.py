@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.tracing.stages.links import crossing_stage, exit_sta
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.diagnostics.tracing.verdict import Destination, end_words, with_unresolved
 from vswitchctl.model.topology import LinuxBridge, Uplink
-from vswitchctl.model.trace import Stage
+from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.tables import CLASSIFY
 from vswitchctl.topology.nearest import list_some
 

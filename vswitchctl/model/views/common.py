@@ -8,10 +8,10 @@ from typing import Any, ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, PrivateAttr
 
-from vswitchctl.model.domains import Transport
-from vswitchctl.model.plan_views import DeclaredPlan
-from vswitchctl.model.query import FlowPlace
-from vswitchctl.model.view import View as View  # noqa: PLC0414  # other modules import it from here
+from vswitchctl.model.state.domains import Transport
+from vswitchctl.model.views.base import View as View  # noqa: PLC0414  # other modules import it from here
+from vswitchctl.model.views.flow_query import FlowPlace
+from vswitchctl.model.views.plan import DeclaredPlan
 
 Octets = bytes
 """By another name, where a field is called bytes."""

@@ -7,11 +7,11 @@ from typing import Any
 
 from pydantic import Field
 
+from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.intent import GenerationKind
-from vswitchctl.model.nat import Forward
 from vswitchctl.model.topology import Qos, RouterRoute
-from vswitchctl.model.topology_views import TopologyDocument
-from vswitchctl.model.views import RequestBody, Status, View
+from vswitchctl.model.views.common import RequestBody, Status, View
+from vswitchctl.model.views.topology import TopologyDocument
 
 
 class DeclaredView(View):

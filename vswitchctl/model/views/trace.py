@@ -8,7 +8,7 @@ from typing import Final, Literal, Self
 
 from pydantic import Field, model_validator
 
-from vswitchctl.model.views import OnHost, RequestBody, View
+from vswitchctl.model.views.common import OnHost, RequestBody, View
 
 Protocol = Literal["icmp", "tcp", "udp", "sctp", "any"]
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model, model_validator
 
-from vswitchctl.model.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
+from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
 
 MAX_RULES, MAX_ACLS = 1000, 32
 """Rules of an ACL and ACLs of an interface: each rule has an OpenFlow priority (16 bits) of its own."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from vswitchctl.model.views import Status, View
+from vswitchctl.model.views.common import Status, View
 
 
 class MapInterface(View):

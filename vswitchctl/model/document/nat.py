@@ -8,8 +8,8 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
-from vswitchctl.model.address_ranges import address_range, bounds
-from vswitchctl.model.spellings import ANY_CASE, ONE_OR_MANY
+from vswitchctl.model.document.address_ranges import address_range, bounds
+from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
 
 MAX_POOL = 256
 """Maximum number of addresses in a pool: each is a flow, and 64,512 connections to one server."""
@@ -146,7 +146,7 @@ HELPERS = (Helper("ftp", "tcp", 21), Helper("tftp", "udp", 69))
 
 HELPER_MARK_BIT = 7
 """The bit of ct_mark that marks a NAT connection with a helper. Data connections inherit the mark. The lower
-bits are defined in `model/conntrack.py`."""
+bits are defined in `model/state/conntrack.py`."""
 
 FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
 """Numbers of a router's rules, in cookies: floating addresses, port forwards and source NAT, after routes."""

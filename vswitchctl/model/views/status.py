@@ -6,8 +6,8 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.health import HealthView
-from vswitchctl.model.views import View
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.health import HealthView
 
 
 class ProblemView(View):

@@ -9,7 +9,7 @@ from functools import cached_property
 
 from pydantic import Field
 
-from vswitchctl.model.views import OnHost, View
+from vswitchctl.model.views.common import OnHost, View
 
 
 class EventKind(StrEnum):

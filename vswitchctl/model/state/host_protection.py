@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-from vswitchctl.model.state import Owner
+from vswitchctl.model.state.resources import Owner
 
 
 class HostFilter(StrEnum):

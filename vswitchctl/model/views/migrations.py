@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from pydantic import Field
 
-from vswitchctl.model.views import View
+from vswitchctl.model.views.common import View
 
 
 class Phase(StrEnum):

@@ -15,7 +15,7 @@ from pydantic import (
     model_validator,
 )
 
-from vswitchctl.model.spellings import whole
+from vswitchctl.model.document.spellings import whole
 
 _BITS = {"bit": 1, "kbit": 10**3, "mbit": 10**6, "gbit": 10**9, "tbit": 10**12}
 _BYTES = {"byte": 8, "kbyte": 8 * 10**3, "mbyte": 8 * 10**6, "gbyte": 8 * 10**9}

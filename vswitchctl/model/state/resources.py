@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from vswitchctl.model.bond import BondState
-from vswitchctl.model.domains import VmFacts
 from vswitchctl.model.flow import PartedTable
-from vswitchctl.model.host_device import DeviceUse
-from vswitchctl.model.queue import QueuesSpec
+from vswitchctl.model.state.bond import BondState
+from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.queue import QueuesSpec
 
 if TYPE_CHECKING:  # That module imports this module.
     from vswitchctl.model.switch import NextHopProbe

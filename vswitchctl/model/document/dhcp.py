@@ -15,8 +15,8 @@ from pydantic import (
     StringConstraints,
 )
 
-from vswitchctl.model.lease_time import LeaseTime
-from vswitchctl.model.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
+from vswitchctl.model.document.lease_time import LeaseTime
+from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
 
 OPTIONS_MOST: Final = 64
 """Maximum number of further DHCP options of a network or an interface."""

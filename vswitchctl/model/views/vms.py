@@ -6,9 +6,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StringConstraints
 
-from vswitchctl.model.migrations import MigrationView
 from vswitchctl.model.topology import Name, NicMac
-from vswitchctl.model.views import OnHost, RequestBody, Status, View
+from vswitchctl.model.views.common import OnHost, RequestBody, Status, View
+from vswitchctl.model.views.migrations import MigrationView
 
 
 class NicView(View):

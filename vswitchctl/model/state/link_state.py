@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from vswitchctl.model.placement import is_switch
+from vswitchctl.model.document.placement import is_switch
 
 
 class LinkState(Enum):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from vswitchctl.model.state import Owner, PortKey
+    from vswitchctl.model.state.resources import Owner, PortKey
 
 SHOWN = 4
 """Maximum number of a port's queues that are named one by one."""

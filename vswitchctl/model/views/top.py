@@ -6,7 +6,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.views import OnHost
+from vswitchctl.model.views.common import OnHost
 
 TopBy = Literal["port", "rule", "tenant", "bridge"]
 

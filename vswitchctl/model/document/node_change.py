@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from vswitchctl.model.spellings import ONE_OR_MANY
+from vswitchctl.model.document.spellings import ONE_OR_MANY
 from vswitchctl.model.topology import (
     EndpointNode,
     InterfaceAddress,

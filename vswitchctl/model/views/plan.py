@@ -6,7 +6,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.view import View
+from vswitchctl.model.views.base import View
 
 
 class FieldChange(View):

@@ -6,9 +6,9 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.query import MOST_QUESTIONS
-from vswitchctl.model.trace import FaultView, Hop
-from vswitchctl.model.views import OnHost, OutsideView, View
+from vswitchctl.model.views.common import OnHost, OutsideView, View
+from vswitchctl.model.views.flow_query import MOST_QUESTIONS
+from vswitchctl.model.views.trace import FaultView, Hop
 
 
 class TrafficView(View):

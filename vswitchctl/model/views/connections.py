@@ -7,7 +7,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.views import OnHost, View
+from vswitchctl.model.views.common import OnHost, View
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import Field
 
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views import EntityStatus, TopologyView, View
+from vswitchctl.model.views.common import EntityStatus, TopologyView, View
 
 
 class TopologyDocument(View):

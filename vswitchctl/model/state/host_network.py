@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
-from vswitchctl.model.link_state import LinkState
+from vswitchctl.model.state.link_state import LinkState
 
 
 @dataclass(frozen=True, slots=True)

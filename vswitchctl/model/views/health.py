@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 from pydantic import Field
 
-from vswitchctl.model.views import OnHost, View
+from vswitchctl.model.views.common import OnHost, View
 
 
 class Health(StrEnum):

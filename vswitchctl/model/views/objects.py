@@ -6,9 +6,9 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.noun_views import DeclaredView
 from vswitchctl.model.topology import PortGroup
-from vswitchctl.model.views import Status, View
+from vswitchctl.model.views.common import Status, View
+from vswitchctl.model.views.entities import DeclaredView
 
 
 class NodeView(DeclaredView):

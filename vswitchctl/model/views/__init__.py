@@ -1,0 +1,1 @@
+"""The requests and replies of the REST API, which the command line and the web UI show."""
