@@ -4,7 +4,8 @@ Table underlay. Incoming frames are copies, for the kernel has them, too; so all
 vSwitch decapsulates tunnel packets, and learns a neighbour's MAC, where the frame would go to a port with an
 address, which is the bridge's own device.
 
-On other bridges, table output drops frames that it would decapsulate, too: `features/tunnels/forged_packets.py`.
+On other bridges, table output drops frames that it would decapsulate, too:
+`features/tunnels/forged_packets.py`.
 """
 
 from __future__ import annotations

@@ -52,7 +52,8 @@ def test_the_filters_refuse_what_the_unit_forbids(tmp_path: Path, statement: str
 
 
 def test_doctor_can_ask_the_kernel_whether_the_clock_is_synchronised(tmp_path: Path) -> None:
-    code = "from vswitchctl.diagnostics.doctor.host_facts import kernel_facts\nprint(kernel_facts().synchronised)"
+    code = "from vswitchctl.diagnostics.doctor.host_facts import kernel_facts\n"
+    code += "print(kernel_facts().synchronised)"
     assert run_as_daemon(tmp_path, code) in ("True", "False")
 
 

@@ -36,7 +36,8 @@ class Change:
     """One change to one resource.
 
     key: the resource's key in its state mapping (a flow's is (bridge, FlowKey)).
-    desired is None for a removal, observed is None for an addition. Values are the specs of `model/state/resources.py`.
+    desired is None for a removal, observed is None for an addition. Values are the specs of
+    `model/state/resources.py`.
     """
 
     kind: Kind

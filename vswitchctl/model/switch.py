@@ -427,8 +427,8 @@ class LanGateway:
 
     gateway: its MAC on all bridges. mac: the one that it has on the LAN at this host. addresses: (version,
     address). answers: whether this host answers for them there. before: marks of the hosts that answer in its
-    place while they are there (`features/lan/gateway_hosts.py`). pool: IPv4 addresses of routers (NAT) for which
-    the same host answers. own, others: floating ones, for which this host answers, and another one.
+    place while they are there (`features/lan/gateway_hosts.py`). pool: IPv4 addresses of routers (NAT) for
+    which the same host answers. own, others: floating ones, for which this host answers, and another one.
     """
 
     owner: Owner

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 SENT_MAX = 16 * 2**20
-"""Bytes: `MAX_BYTES` of topology/loading/marked_data.py, without its import. A larger file is refused, not read whole."""
+"""This repeats `MAX_BYTES` of topology/loading/marked_data.py, because importing that module is slow."""
 
 
 def load_file(file: Path) -> Document:

@@ -42,7 +42,7 @@ class Site:
         """
         key = path, *query.items()
         if key not in self._lists:
-            module, _, class_name = view.partition(".")
+            module, _, class_name = view.rpartition(".")
             view_class = getattr(import_module(f"vswitchctl.model.{module}"), class_name)
             topology = None if path in WITHOUT_TOPOLOGY_FILTER else self.topology
             self._lists[key] = self.client.list(path, view_class, topology=topology, **query)

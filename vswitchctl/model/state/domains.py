@@ -42,7 +42,7 @@ class DomainInterface:
     'direct' of a network that is a pool of devices. source: network, bridge or device, by its type.
     bridge: the Linux or Open vSwitch bridge that it leads to.
     filter: the network filter of <filterref>. outbound: <bandwidth> of what the guest sends, in kbit/s, 0 for
-    no limit. port: what libvirt sets on the port of a Linux bridge, as `model/state/bridge_port.py` writes it.
+    no limit. port: what libvirt sets on the port of a Linux bridge, as `bridge_port.py` writes it.
     interface_id: of <virtualport>. mtu: 0 where not said. host_checksum: the guest may leave checksums to the
     host, as virtio does unless <driver><host csum='off'/> stands there.
     refuses_isolation: the NIC has <port isolated='no'/>, which overrides the setting of its libvirt network.
