@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.traffic.reachability import expected_pairs
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Topology, Vm, split_end
 from vswitchctl.topology.load import load
 
-ROOT = Path(__file__).parents[2]
 EXAMPLES = sorted((ROOT / "topologies").iterdir())
 FILES = [path for path in EXAMPLES if path.is_file()]
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import all_running
 from vswitchctl.compiler.compile import Compiler, provisional
@@ -18,7 +18,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import OUTPUT
 from vswitchctl.topology.load import load
 
-TOPOLOGIES = Path(__file__).parents[2] / "topologies"
+TOPOLOGIES = ROOT / "topologies"
 MAC = "02:00:00:00:01:01"
 
 

@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.support.paths import ROOT
 from tests.support.simulation.policies import document, policy
 from vswitchctl.compiler.compile import Compiler, TopologyCompiler, compile_topology, provisional
 from vswitchctl.compiler.flows import FlowCompiler
@@ -240,7 +241,7 @@ def plugged(*names: str) -> VmFacts:
 
 @pytest.fixture(scope="module")
 def guests() -> dict[str, Stored]:
-    topology = load(Path(__file__).parents[2] / "topologies/guests.yaml").require()
+    topology = load(ROOT / "topologies/guests.yaml").require()
     return {"guests": replace(stored(topology), meters=allocate_meters(topology, {}))}
 
 

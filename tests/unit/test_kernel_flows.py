@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.support import documents
+from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import all_running
 from vswitchctl.model.flow import Flow, table_id
@@ -17,7 +17,6 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.topology.load import load, load_text
 
-ROOT = Path(__file__).parents[2]
 FILES = sorted(
     path
     for folder in ("topologies", "tests/golden/pipeline")

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from ipaddress import ip_address
 from itertools import combinations
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from tests.support.simulation.flow_tables import Frame
 from tests.support.simulation.physical_switch import SiteFabric
@@ -140,7 +140,7 @@ def test_a_takeover_is_an_event_at_both_hosts() -> None:
 
 def test_endpoints_do_not_hear_of_a_gateway_at_another_host() -> None:
     """They would send to that host, and have no gateway once it fails."""
-    topology = load(Path(__file__).parents[2] / "topologies/site.yaml").require()
+    topology = load(ROOT / "topologies/site.yaml").require()
     fabric = SiteFabric(topology)
     about = {"eth_type": 0x86DD, "ip_proto": 58, "icmpv6_type": 136, "icmpv6_code": 0}
     for address, reached in (("fd00:1::1", {}), ("fd00:1::99", {"web-1:eth0": 1, "web-3:eth0": 1})):

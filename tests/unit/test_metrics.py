@@ -7,7 +7,6 @@ import re
 import threading
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,6 +17,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.api.served_api import DEADLINE, Served, document
+from tests.support.paths import ROOT
 from tests.support.samples.acl_lan import lan
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Tenants, since, top
@@ -31,7 +31,6 @@ from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, 
 from vswitchctl.model.topology import link_name
 from vswitchctl.pipeline.cookies import cookie
 
-ROOT = Path(__file__).parents[2]
 RULES = [{"direction": "in", "action": "allow"}, {"direction": "in", "action": "deny"}]
 ALLOW, DENY = (cookie(Owner("lan", "acls/a"), number) for number in (1, 2))
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from ipaddress import IPv4Address
 from itertools import combinations
-from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.features.lan.gateway_hosts import mark
@@ -18,7 +18,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology.load import load
 
-TOPOLOGY = load(Path(__file__).parents[1] / "multihost/nat.yaml").require()
+TOPOLOGY = load(ROOT / "tests/multihost/nat.yaml").require()
 HOSTS = ("hv1", "hv2", "hv3")
 ORDER = tuple(Candidate(number, host) for number, host in enumerate(HOSTS))
 

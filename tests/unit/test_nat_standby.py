@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.features.nat.standby_connections import TranslationStandby
 from vswitchctl.topology.load import load
 
-TOPOLOGY = load(Path(__file__).parents[1] / "multihost/nat.yaml").require()
+TOPOLOGY = load(ROOT / "tests/multihost/nat.yaml").require()
 ORDER = [one.host for one in shared_routers(TOPOLOGY)[0].order]
 
 

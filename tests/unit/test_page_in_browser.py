@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,6 +15,7 @@ from tests.support.api.memory_service import Stored
 from tests.support.api.served_api import document
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.browser import CHROMIUM, drawn, drawn_names, save_screenshot
+from tests.support.paths import ROOT
 from vswitchctl.model.access import Role
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, HealthView
@@ -24,7 +24,6 @@ from vswitchctl.time_scale import scaled
 
 pytestmark = pytest.mark.default  # These tests need Chromium.
 
-ROOT = Path(__file__).parents[2]
 NAME = "three-hosts"
 DOCUMENT: dict[str, Any] = yaml.safe_load((ROOT / f"topologies/{NAME}.yaml").read_text())
 

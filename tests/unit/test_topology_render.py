@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
+from tests.support.paths import ROOT
 from tests.support.simulation.strategies import topologies
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import Topology, link_name
@@ -20,7 +21,7 @@ from vswitchctl.topology.drawing.graphviz import to_dot, to_png, to_svg
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, Drawing
 from vswitchctl.topology.drawing.terminal import to_rich
 
-EXAMPLES = sorted((Path(__file__).parents[2] / "topologies").glob("*.yaml"))
+EXAMPLES = sorted((ROOT / "topologies").glob("*.yaml"))
 
 
 def campus() -> Topology:

@@ -11,12 +11,12 @@ import pytest
 import yaml
 from hypothesis import given, settings
 
+from tests.support.paths import ROOT
 from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import dump_json, load, load_text
 from vswitchctl.topology.schema import json_schema, json_schema_text
 
-ROOT = Path(__file__).parents[2]
 SCHEMA = ROOT / "docs" / "topology.schema.json"
 EXAMPLES = sorted((ROOT / "topologies").glob("*.yaml"))
 VALIDATOR = jsonschema.Draft202012Validator(json_schema())

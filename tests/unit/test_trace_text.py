@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.paths import ROOT
 from vswitchctl.diagnostics.tracing.conntrack_entries import of_connection
 from vswitchctl.pipeline.trace_text import Measured, Output, flow_text, headers, parse_trace
 
-TRACES = Path(__file__).parents[1] / "golden/trace"
+TRACES = ROOT / "tests/golden/trace"
 
 
 def text(name: str) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 UNUSED = {
     r"wh(o|om|oever)|no(body| one)|(some|any|every)(body|one)": "the program, host or packet: 'the caller'",
