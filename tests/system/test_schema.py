@@ -1,7 +1,7 @@
 """What can be asked of the daemon, called as schemathesis makes calls up from the OpenAPI document.
 
 A real switch answers, with ACLs, a router and connections. What changes something is called in
-tests/unit/test_schema_writes.py, over a service in memory.
+tests/unit/api/test_schema_writes.py, over a service in memory.
 """
 
 from __future__ import annotations
