@@ -11,7 +11,7 @@ import pytest
 TIERS = ("quick", "default", "full")
 
 QUICK_FOLDERS = ("unit", "golden", "compat")
-"""A test without a tier marker is `quick` in these folders, and `full` in all other folders."""
+"""A test without a tier marker is `quick` in these folders and their subfolders, and `full` elsewhere."""
 
 
 def pytest_addoption(parser):
@@ -45,7 +45,8 @@ def declared_tier(item):
 
 
 def folder_tier(item):
-    return "quick" if item.path.parent.name in QUICK_FOLDERS else "full"
+    folders = item.path.relative_to(item.config.rootpath).parent.parts
+    return "quick" if set(folders) & set(QUICK_FOLDERS) else "full"
 
 
 @pytest.hookimpl(tryfirst=True)  # `-m` must see the markers that are added here.

@@ -31,7 +31,7 @@ from vswitchctl.diagnostics.telemetry.metric_families import (
 )
 
 ELSEWHERE = frozenset({UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
-"""Metrics of what this topology has not: see tests/unit/features/lan/test_loops.py, test_dhcp.py and test_nat.py."""
+"""This topology does not produce these metrics. test_loops.py, test_dhcp.py and test_nat.py check them."""
 
 __all__ = ["told"]
 """A fixture: the documents' policy that rejects, applied."""

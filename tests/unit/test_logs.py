@@ -88,23 +88,23 @@ OF_NOTHING = {
 def test_lines_say_which_entity_or_bridge_they_are_about() -> None:
     packages = (
         "vswitchctl",
-        "vswitchctl/addresses",
+        "vswitchctl/features/*",
         "vswitchctl/daemon",
-        "vswitchctl/flows",
-        "vswitchctl/inventory",
+        "vswitchctl/diagnostics/flows",
+        "vswitchctl/diagnostics/inventory",
         "vswitchctl/migration",
-        "vswitchctl/operations",
         "vswitchctl/planning",
         "vswitchctl/reconcile",
         "vswitchctl/reconcile/remote",
-        "vswitchctl/telemetry",
-        "vswitchctl/tracing",
-        "vswitchctl/verification",
+        "vswitchctl/diagnostics/telemetry",
+        "vswitchctl/diagnostics/tracing",
+        "vswitchctl/diagnostics/verification",
         "vswitchctl/vms",
         "vswitchctl/drivers/openflow",
         "openflow_apps",
     )
-    files = [file for package in packages for file in sorted((ROOT / package).glob("*.py"))]
+    files = [file for package in packages for file in sorted(ROOT.glob(f"{package}/*.py"))]
+    assert all(any(ROOT.glob(f"{package}/*.py")) for package in packages)
     calls = [call for file in files for call in ast.walk(ast.parse(file.read_text())) if logs(call)]
     bare = [call for call in calls if "extra" not in {keyword.arg for keyword in call.keywords}]
     assert len(calls) > len(bare) + 10

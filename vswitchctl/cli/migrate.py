@@ -21,7 +21,7 @@ MIB = 2**20
 
 
 class LeftBehind(StrEnum):
-    """`model.vm_views.Belonging`, which takes too long to import for the help."""
+    """`model.views.vms.Belonging`, which takes too long to import for the help."""
 
     TPM = "tpm"
     NVRAM = "nvram"
