@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from openflow_apps.learning import announcement
+from openflow_apps.switching.learning import announcement
 from tests.support.switch.two_switches import Switch, site, topology
 from tests.support.traffic.silent_ends import until
 from vswitchctl.compiler.endpoints import mac_number

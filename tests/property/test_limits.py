@@ -7,7 +7,7 @@ import re
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from openflow_apps.qos import PACKETS_TO, RATE_TO
+from openflow_apps.qos.app import PACKETS_TO, RATE_TO
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from tests.support.simulation.forwarding import endpoints_of, members

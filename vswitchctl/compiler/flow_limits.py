@@ -38,7 +38,7 @@ MAX_ACL_FLOWS = 1_000_000
 MIN_SHARES = 16
 """A forward with several targets divides the clients' ports into at least this many shares.
 
-The flows are built in openflow_apps/nat.py. A unit test compares them with the count of this module.
+The flows are built in openflow_apps/nat/app.py. A unit test compares them with the count of this module.
 """
 
 

@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from openflow_apps.learning import announcement
+from openflow_apps.switching.learning import announcement
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.learning import learn_limit

@@ -40,7 +40,7 @@ CLONE, OUTPUT_TRUNC, CHECK_PKT_LARGER = 42, 39, 49
 
 LEARN2 = 45
 """NXAST_LEARN2, which os-ken does not decode: its cookie and limit count, and what it learns is taken for
-what openflow_apps/learning.py says."""
+what openflow_apps/switching/learning.py says."""
 
 IN_PORT = 0xFFFFFFF8
 """OFPP_IN_PORT."""

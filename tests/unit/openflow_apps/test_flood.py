@@ -8,12 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from openflow_apps.acl import APP as ACL
-from openflow_apps.acl import CONNTRACK
-from openflow_apps.l2 import APP as L2
-from openflow_apps.l2 import FLOOD_PORTS
-from openflow_apps.learning import APP as LEARNING
-from openflow_apps.routing import APP as ROUTING
+from openflow_apps.acl.app import APP as ACL
+from openflow_apps.acl.app import CONNTRACK
+from openflow_apps.routing.app import APP as ROUTING
+from openflow_apps.switching.l2 import APP as L2
+from openflow_apps.switching.l2 import FLOOD_PORTS
+from openflow_apps.switching.learning import APP as LEARNING
 from tests.support.simulation.flow_tables import BROADCAST, Frame, Switch
 from vswitchctl.model import switch as view
 from vswitchctl.model.flow import Flow

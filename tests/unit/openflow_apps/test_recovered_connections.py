@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from openflow_apps.conntrack.recovered_connections import OLDER, ask, begin
 from openflow_apps.icmp_arp_tcp_replies import answered
-from openflow_apps.recovered_connections import OLDER, ask, begin
 from tests.support.simulation.reference import Packet
 from tests.support.traffic.packets import frame
 from vswitchctl.pipeline.ip import read_ip

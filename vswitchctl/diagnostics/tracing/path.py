@@ -293,7 +293,7 @@ class Walker:
 
     def _resume(self, fork: Fork, offset: int) -> None:
         if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
-            return  # The marked first pass decides nothing, see openflow_apps/nat_fragments.py.
+            return  # The marked first pass decides nothing, see openflow_apps/nat/fragments.py.
         zone_field = re.search(r"ct_zone=(0x[0-9a-f]+|\d+)", fork.flow)
         zone = int(zone_field[1], 0) if zone_field else 0
         lookup = self._conntrack(fork, zone)

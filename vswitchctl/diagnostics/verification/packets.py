@@ -98,7 +98,7 @@ def incoming_packet(way: OutsideWay, topology: Topology, uplink: str, network: s
 
 
 def _client_port(way: OutsideWay, topology: Topology) -> int:
-    """Return a source port for which a port forward selects the endpoint (openflow_apps/nat_conntrack.py)."""
+    """Return a source port for which a port forward selects the endpoint (openflow_apps/nat/)."""
     if not way.service:
         return SOURCE_PORT
     router = topology.routers[way.router]

@@ -4,7 +4,7 @@ It has no command for that. But the actions of a packet-out may commit a packet 
 output, which creates a normal entry. Errors are not reported: read the zone back.
 
 TCP entries are created in the reverse direction and with a mark, for
-`openflow_apps/transferred_connections.py` to renew them. Translated ones are not: nothing is denied in a zone
+`openflow_apps/conntrack/` to renew them. Translated ones are not: nothing is denied in a zone
 of NAT, and conntrack translates packets with other sequence numbers as well (process_one in lib/conntrack.c).
 """
 

@@ -113,7 +113,7 @@ def missing(wanted: Iterable[Connection], lines: Iterable[str]) -> tuple[Connect
 
 
 def unrenewed(lines: Iterable[str]) -> int:
-    """Number of connections that still need the flows of `openflow_apps/transferred_connections.py`."""
+    """Number of connections that still need the flows of `openflow_apps/conntrack/`."""
     return sum(bool(parse_connection(line).mark & (CARRIED | RENEWED)) for line in lines)
 
 

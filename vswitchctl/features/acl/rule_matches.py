@@ -91,7 +91,7 @@ def _services(
     values = spans(ports if icmp_type is None else (icmp_type,))
     if not values:
         return ((base, base + SERVICES_PER_PROTOCOL - 1),)
-    # Only conntrack knows the port or the ICMP type of a fragmented packet: see openflow_apps/acl.py.
+    # Only conntrack knows the port or the ICMP type of a fragmented packet: see openflow_apps/acl/app.py.
     offsets = (base, base + FRAGMENT) if stateful else (base,)
     return merge((offset + first, offset + last) for offset in offsets for first, last in values)
 

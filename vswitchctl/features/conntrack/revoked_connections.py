@@ -1,7 +1,7 @@
 """Ends connections (conntrack entries) that a change leaves without a rule or translation that allows them.
 
 Packets from the side that opened a connection are checked against the current rules, and mark the connection
-where these deny it (`openflow_apps/acl.py`). With TCP that side always sends, for it acknowledges; with UDP
+where these deny it (`openflow_apps/acl/`). With TCP that side always sends, for it acknowledges; with UDP
 it may be silent for ever. So after a change of policy these streams are looked up in conntrack, and marked
 here. Translated ones (NAT) are deleted: see `outdated_translations`.
 """

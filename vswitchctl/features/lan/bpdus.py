@@ -1,4 +1,4 @@
-"""Ports by which BPDUs of spanning tree come in, as switches noted them (`openflow_apps/bpdus.py`). Pure."""
+"""Ports by which BPDUs of spanning tree come in, as switches noted them (`openflow_apps/lan/bpdus.py`)."""
 
 from __future__ import annotations
 

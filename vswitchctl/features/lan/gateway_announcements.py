@@ -14,8 +14,8 @@ from collections.abc import Collection
 from typing import Final
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
-from openflow_apps.l2 import copies_to
-from openflow_apps.learning import rarp_announcement
+from openflow_apps.switching.l2 import copies_to
+from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.model.state.resources import AnsweredGateway
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher

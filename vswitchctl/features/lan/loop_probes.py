@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from openflow_apps.l2 import copies_to
-from openflow_apps.loop_probe import loop_probe
+from openflow_apps.lan.loop_probe import loop_probe
+from openflow_apps.switching.l2 import copies_to
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.loops import UplinkNetwork
 from vswitchctl.model.derived_macs import probe_mac, probe_target_mac

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
-from openflow_apps.l2 import copies_to
-from openflow_apps.learning import rarp_announcement
+from openflow_apps.switching.l2 import copies_to
+from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.routing.announcements import ANNOUNCE_INTERVAL, ANNOUNCEMENTS
 from vswitchctl.memo import same

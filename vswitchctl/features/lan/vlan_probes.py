@@ -1,4 +1,4 @@
-"""Send VLAN probes, and collect their replies. `openflow_apps/vlan_probe.py` has the frames and the flows."""
+"""Send VLAN probes, and collect their replies. `openflow_apps/lan/vlan_probe.py` has the frames."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections import Counter, deque
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
-from openflow_apps.vlan_probe import TOKEN_SIZE, local_probe, request, token_of
+from openflow_apps.lan.vlan_probe import TOKEN_SIZE, local_probe, request, token_of
 from vswitchctl.diagnostics.health.underlay.layout import UplinkPlace
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.model.derived_macs import vlan_probe_station

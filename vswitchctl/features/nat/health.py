@@ -1,7 +1,7 @@
 """Observe whether the source NAT of each router has room for new connections.
 
 Both datapaths report a conntrack zone that has reached its limit. A lack of free ports shows only in the
-connections that are dropped, and only the userspace datapath counts them (`openflow_apps/nat.py`).
+connections that are dropped, and only the userspace datapath counts them (`openflow_apps/nat/app.py`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Duplicate MAC addresses: a second machine (a clone) on another port or uplink sends from a declared MAC.
 
 Switches note such frames: the bridge of the declared machine among the MACs that it learns
-(`openflow_apps/learning.py`), and a checked port's bridge among those that it refused
-(`openflow_apps/port_security.py`). Answers go to the declared machine, so the other one is cut off.
+(`openflow_apps/switching/learning.py`), and a checked port's bridge among those that it refused
+(`openflow_apps/port_security/app.py`). Answers go to the declared machine, so the other one is cut off.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Explain why port security dropped a packet. Pure.
 
 The reason cannot be derived from the table alone. Table port_security checks the MAC addresses, but
-also the IP address in ARP and in neighbour advertisements (openflow_apps/port_security.py).
+also the IP address in ARP and in neighbour advertisements (openflow_apps/port_security/app.py).
 """
 
 from __future__ import annotations

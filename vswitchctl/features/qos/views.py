@@ -19,7 +19,7 @@ KINDS: tuple[tuple[Direction, str], ...] = (
     ("out", "rate"), ("out", "packets"), ("in", "rate"), ("in", "packets"),
     ("out", "broadcast"), ("out", "multicast"), ("out", "unknown-unicast"),
 )  # fmt: skip
-"""What the meter of each slot limits, seen from the interface; `openflow_apps/qos.py` has the slots."""
+"""What the meter of each slot limits, seen from the interface; `openflow_apps/qos/app.py` has the slots."""
 
 NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)
 """Counters of a meter that was added between two replies of the switch."""

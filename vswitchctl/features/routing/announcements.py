@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
-from openflow_apps.l2 import copies_to
+from openflow_apps.switching.l2 import copies_to
 from vswitchctl.compiler.wiring import HOST_END
 from vswitchctl.features.nat.outer_addresses import Placement, placements
 from vswitchctl.features.routing.moved_addresses import Address, Audience, Holder, holders, moved

@@ -7,8 +7,8 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from openflow_apps.next_hop import learned_cookie
-from openflow_apps.next_hop_probes import reply_flows, request
+from openflow_apps.routing.next_hop import learned_cookie
+from openflow_apps.routing.next_hop_probes import reply_flows, request
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable

@@ -29,11 +29,11 @@ Labels = Annotated[int, Field(ge=0, lt=1 << 128)]
 ENDED, FROM_PORT, CARRIED, RENEWED, KNOWN = 1, 2, 4, 8, 16
 """Bits of the mark that our flows give to a connection: a rule denies it by now; the interface that the zone
 belongs to opened it; it was transferred from another switch, in the wrong direction until a packet renews it;
-one has; it is committed (`openflow_apps/acl.py`, `openflow_apps/transferred_connections.py`)."""
+one has; it is committed (`openflow_apps/acl/app.py`, `openflow_apps/conntrack/`)."""
 
 ASKED, TOLD = 32, 64
 """And of one that conntrack had lost: its opener was probed; the other side gets a reset if there is none
-(`openflow_apps/recovered_connections.py`)."""
+(`openflow_apps/conntrack/recovered_connections.py`)."""
 
 UDP_TIMEOUT = 150
 """An idle UDP connection through NAT lasts this many seconds. RFC 4787 (REQ-5) requires two minutes."""

@@ -7,7 +7,8 @@ from functools import partial
 
 import pytest
 
-from openflow_apps import qos, storm_control
+from openflow_apps.qos import app as qos
+from openflow_apps.qos import storm_control
 from tests.support.call_counts import MOST, calls
 from tests.support.samples.compiled_example import compiled
 from tests.support.samples.many_vms import FEW, HOSTS, MANY

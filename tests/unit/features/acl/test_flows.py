@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from openflow_apps.acl import Acl
+from openflow_apps.acl.app import Acl
 from tests.support.samples.acl_lan import lan
 from tests.support.simulation.policies import document
 from vswitchctl.compiler.compile import compile_topology, provisional

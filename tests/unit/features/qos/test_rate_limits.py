@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from openflow_apps.qos import APP
+from openflow_apps.qos.app import APP
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.compile import port_limits
 from vswitchctl.intent.allocation import allocate_meters

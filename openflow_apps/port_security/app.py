@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 
-from openflow_apps.bpdus import BRIDGE_GROUP, note_bpdu
-from openflow_apps.network_service import service_sources
-from openflow_apps.outdated_leases import renewal_flows
-from openflow_apps.refused_macs import note_refused_mac
+from openflow_apps.dhcp.app import service_sources
+from openflow_apps.dhcp.outdated_leases import renewal_flows
+from openflow_apps.lan.bpdus import BRIDGE_GROUP, note_bpdu
+from openflow_apps.port_security.refused_macs import note_refused_mac
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort

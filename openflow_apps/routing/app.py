@@ -12,14 +12,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 
-from openflow_apps.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
-from openflow_apps.floating import floating_flows, floating_known, to_floating
-from openflow_apps.gateway_ping import forgetting
+from openflow_apps.acl.gateway_ping import forgetting
 from openflow_apps.icmp_arp_tcp_replies import NO_ROUTE, PACKET_TOO_BIG, TIME_EXCEEDED, icmp_error
-from openflow_apps.nat import nat_flows, other_host
-from openflow_apps.next_hop import address_words, noting, noting_outer, noting_questions
-from openflow_apps.next_hop_probes import counting_flows
-from openflow_apps.outer_neighbours import outer_neighbour_flows, request_neighbour
+from openflow_apps.nat.app import nat_flows, other_host
+from openflow_apps.nat.outer_neighbours import outer_neighbour_flows, request_neighbour
+from openflow_apps.routing.floating import floating_flows, floating_known, to_floating
+from openflow_apps.routing.next_hop import address_words, noting, noting_outer, noting_questions
+from openflow_apps.routing.next_hop_probes import counting_flows
+from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
 from vswitchctl.model.document.nat import SOURCE_RULE
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import NextHop, RoutedNetwork, Switch, SwitchNat, SwitchRouter

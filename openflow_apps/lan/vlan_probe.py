@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from openflow_apps.loop_probe import LOOPBACK
+from openflow_apps.lan.loop_probe import LOOPBACK
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import VlanResponder
 from vswitchctl.pipeline.actions import VID_PRESENT, encoded, in_port, move, output, set_field

@@ -21,9 +21,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from openflow_apps.acl_rules import ENDED as ENDED_REPLY
-from openflow_apps.acl_rules import IPS, NEW, RPL
-from openflow_apps.gateway_ping import remembering
+from openflow_apps.acl.gateway_ping import remembering
+from openflow_apps.acl.rules import ENDED as ENDED_REPLY
+from openflow_apps.acl.rules import IPS, NEW, RPL
 from openflow_apps.icmp_arp_tcp_replies import answered, reject
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, KNOWN, TOLD
 from vswitchctl.pipeline import fields as f

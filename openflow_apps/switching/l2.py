@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from itertools import product
 
-from openflow_apps.bpdus import BRIDGE_GROUP, note_bpdu
-from openflow_apps.lan_gateway import lan_flows
-from openflow_apps.nat import lookup_flows
-from openflow_apps.network_service import from_service, into_service, kept_here
-from openflow_apps.vlan_probe import probe_flows
+from openflow_apps.dhcp.app import from_service, into_service, kept_here
+from openflow_apps.lan.bpdus import BRIDGE_GROUP, note_bpdu
+from openflow_apps.lan.gateway import lan_flows
+from openflow_apps.lan.vlan_probe import probe_flows
+from openflow_apps.nat.app import lookup_flows
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.refused_macs import note_refused_mac
+from openflow_apps.port_security.refused_macs import note_refused_mac
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SwitchService

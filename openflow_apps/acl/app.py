@@ -20,8 +20,8 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import product
 
-from openflow_apps import recovered_connections
-from openflow_apps.acl_rules import (
+from openflow_apps.acl.gateway_ping import judged, open_to_all, remembering
+from openflow_apps.acl.rules import (
     ENDED,
     EST,
     ICMP_TYPES,
@@ -37,10 +37,10 @@ from openflow_apps.acl_rules import (
     Side,
     flows_of_rule,
 )
-from openflow_apps.gateway_ping import judged, open_to_all, remembering
+from openflow_apps.acl.unfiltered import unfiltered
+from openflow_apps.conntrack import recovered_connections
+from openflow_apps.conntrack.transferred_connections import confirm, confirming, renewing
 from openflow_apps.icmp_arp_tcp_replies import reject
-from openflow_apps.transferred_connections import confirm, confirming, renewing
-from openflow_apps.unfiltered import unfiltered
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.flow import Entry, Flow
@@ -99,7 +99,7 @@ MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
 
 OPENER = Bits(f.CT_MARK, 1, 1, "ct_mark")
 """Connection mark: 1 where the interface that the zone belongs to opened the connection. Tells a packet's
-direction where ct_state does not (`openflow_apps/transferred_connections.py`)."""
+direction where ct_state does not (`openflow_apps/conntrack/transferred_connections.py`)."""
 
 
 def _is(*flags: int) -> tuple[int, int]:

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from openflow_apps.floating import source_flows
 from openflow_apps.icmp_arp_tcp_replies import who_has
-from openflow_apps.next_hop import reply_flow
+from openflow_apps.routing.floating import source_flows
+from openflow_apps.routing.next_hop import reply_flow
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.pipeline import fields as f

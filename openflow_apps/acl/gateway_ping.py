@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.acl_rules import ENDED, FAMILIES, ICMP_TYPES, INVALID, KNOWN, REPLY
+from openflow_apps.acl.rules import ENDED, FAMILIES, ICMP_TYPES, INVALID, KNOWN, REPLY
 from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct_clear, load, move

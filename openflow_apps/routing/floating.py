@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from openflow_apps.next_hop import LATELY, LONG_AGO, UNKNOWN, address_words, learn_mac
+from openflow_apps.routing.next_hop import LATELY, LONG_AGO, UNKNOWN, address_words, learn_mac
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, SwitchRouter

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.nat_conntrack import IPV4, client_shares
+from openflow_apps.nat.conntrack_actions import IPV4, client_shares
 from vswitchctl.model.document.nat import FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import SwitchNat

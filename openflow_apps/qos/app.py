@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 
-from openflow_apps import packet_in_shares, storm_control
+from openflow_apps.qos import packet_in_shares, storm_control
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort

@@ -20,9 +20,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from itertools import product
 
-from openflow_apps.nat_conntrack import IPV4, PORT_FIELDS, client_shares, translate
-from openflow_apps.nat_fragments import fragment_flows
-from openflow_apps.nat_helpers import INBOUND, OUTBOUND, Direction, helper_templates, related_flows
+from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, client_shares, translate
+from openflow_apps.nat.fragments import fragment_flows
+from openflow_apps.nat.ftp_helpers import INBOUND, OUTBOUND, Direction, helper_templates, related_flows
 from vswitchctl.model.document.nat import (
     EXHAUSTED_RULE,
     FLOATING_RULE,

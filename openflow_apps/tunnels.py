@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from openflow_apps.acl_rules import FAMILIES
+from openflow_apps.acl.rules import FAMILIES
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import Switch, SwitchNetwork, TunnelGuard
 from vswitchctl.pipeline.actions import OFPP_LOCAL, output

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network
 
-from openflow_apps.arp_nd import BROADCAST
 from openflow_apps.icmp_arp_tcp_replies import who_has
-from openflow_apps.next_hop import LATELY, LONG_AGO, UNKNOWN, learn_mac
+from openflow_apps.routing.next_hop import LATELY, LONG_AGO, UNKNOWN, learn_mac
+from openflow_apps.switching.arp_nd import BROADCAST
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, RoutedNetwork, Switch, SwitchNat, SwitchRouter

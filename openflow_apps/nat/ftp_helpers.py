@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from openflow_apps.nat_conntrack import IPV4, PORT_FIELDS, translate
+from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, translate
 from vswitchctl.model.document.nat import HELPER_MARK_BIT, Helper
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.conntrack import NUMBERS

@@ -1,0 +1,1 @@
+"""The flows that track, transfer and recover connections."""

@@ -1,0 +1,1 @@
+"""The flows that connect endpoints to their DHCP and DNS service."""

@@ -1,0 +1,1 @@
+"""The flows and probe frames for physical LANs."""

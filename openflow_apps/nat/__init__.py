@@ -1,0 +1,1 @@
+"""The flows of network address translation (NAT)."""

@@ -1,0 +1,1 @@
+"""The flows and meters of rate limits, DSCP marking and storm control."""

@@ -1,0 +1,1 @@
+"""The flows of distributed routers and their next hops."""
