@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.diagnostics.health.services.libvirt import needs_libvirt
+from vswitchctl.diagnostics.health.libvirt import needs_libvirt
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
 

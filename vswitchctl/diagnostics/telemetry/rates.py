@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, since, top
 from vswitchctl.errors import RetryableError, Unreachable
-from vswitchctl.features.nat.counters import NAT_TABLES
+from vswitchctl.features.nat.metrics import NAT_TABLES
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.pipeline.tables import RULE_TABLES

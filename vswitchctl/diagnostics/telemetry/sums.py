@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port, by_rule, since
 from vswitchctl.diagnostics.telemetry.metric_families import Family
-from vswitchctl.features.nat.counters import DROPPED, by_router
+from vswitchctl.features.nat.metrics import DROPPED, by_router
 from vswitchctl.model.state.counters import BridgeCounts
 
 _Labels = tuple[str, ...]

@@ -17,10 +17,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, look_up, original_fields
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.diagnostics.tracing.packet import Packet
-from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
-from vswitchctl.diagnostics.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
-from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.features.nat.trace import (
+from vswitchctl.diagnostics.tracing.translations import (
     ADDRESSED,
     TRANSLATED_TABLES,
     Translation,
@@ -29,6 +26,9 @@ from vswitchctl.features.nat.trace import (
     translated,
     undone,
 )
+from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
+from vswitchctl.diagnostics.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
+from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.ip import ETHERNET

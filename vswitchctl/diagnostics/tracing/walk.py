@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from vswitchctl.features.nat.trace import Translation
+from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.trace_text import Output, TraceStep
 

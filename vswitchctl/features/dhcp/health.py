@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
-from vswitchctl.diagnostics.health.services.topology_cache import is_applied
+from vswitchctl.diagnostics.health.topology_cache import is_applied
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
 from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog

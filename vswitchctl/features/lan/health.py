@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.underlay.layout import Layouts, UplinkPlace, describe_place
 from vswitchctl.diagnostics.health.underlay.switch_state import read_switch
+from vswitchctl.diagnostics.health.underlay_layout import Layouts, UplinkPlace, describe_place
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.bonds.health import LacpNegotiations
 from vswitchctl.model.document.placement import is_switch

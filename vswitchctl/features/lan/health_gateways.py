@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from vswitchctl.diagnostics.health.causes import uplink_causes
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.routing.causes import uplink_causes
 from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import layout_parts

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.underlay.layout import Layout, Layouts, UplinkPlace
+from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, UplinkPlace
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
 from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache
+from vswitchctl.diagnostics.health.topology_cache import TopologyCache
 from vswitchctl.errors import Conflict
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import libvirt_names

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache
+from vswitchctl.diagnostics.health.topology_cache import TopologyCache
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.members import Member
 from vswitchctl.model.views.health import Health, HealthView

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
 
+from vswitchctl.diagnostics.health.causes import host_causes, uplink_causes
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.routing.causes import host_causes, uplink_causes
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops

@@ -11,8 +11,8 @@ from ipaddress import ip_address
 from typing import Final
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.underlay.layout import Layout, Layouts, describe_place
 from vswitchctl.diagnostics.health.underlay.switch_state import read_switch
+from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, describe_place
 from vswitchctl.drivers.echo import echoes
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.tunnels.diagnosis import (

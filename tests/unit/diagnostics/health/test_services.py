@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 from os_ken.lib.packet import arp, icmpv6, ipv6, packet, vlan
 
-from vswitchctl.diagnostics.health.services.libvirt import needs_libvirt
-from vswitchctl.diagnostics.health.services.vm_expectations import expected_interfaces
-from vswitchctl.diagnostics.health.services.vm_history import VmHistory
-from vswitchctl.diagnostics.health.services.vm_verdicts import (
+from vswitchctl.diagnostics.health.libvirt import needs_libvirt
+from vswitchctl.diagnostics.health.vm_expectations import expected_interfaces
+from vswitchctl.diagnostics.health.vm_history import VmHistory
+from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_absent_vm,
     judge_addresses,
     judge_mtu,

@@ -9,7 +9,7 @@ import pytest
 from vswitchctl.cluster.api_errors import Reply, error_in
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.health.problems import group_faults
-from vswitchctl.diagnostics.health.underlay.layout import layout_of
+from vswitchctl.diagnostics.health.underlay_layout import layout_of
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.lan.health import judge_bond, judge_uplink
 from vswitchctl.features.lan.health_vlans import MAX_PEERS, judge_vlans, select_paths

@@ -12,9 +12,9 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
+from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
 from vswitchctl.errors import NotFound, Unreachable
-from vswitchctl.features.nat.trace import Translation
 from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.resources import Owner, PortKey

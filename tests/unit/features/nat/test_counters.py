@@ -8,8 +8,8 @@ from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.lan.loops import Seen
-from vswitchctl.features.nat.counters import by_router
 from vswitchctl.features.nat.exhausted_ports import LASTING, ExhaustedPorts
+from vswitchctl.features.nat.metrics import by_router
 from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.state.resources import Owner

@@ -10,9 +10,9 @@ from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import next_mac
+from vswitchctl.diagnostics.tracing.translations import Translation, asked_for, of_entry, translated, undone
 from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.outside import outside_changes, outside_ways
-from vswitchctl.features.nat.trace import Translation, asked_for, of_entry, translated, undone
 from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.topology import Topology

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
+from vswitchctl.diagnostics.health.libvirt import observe_libvirt
 from vswitchctl.diagnostics.health.observer import HealthSources, Observer
-from vswitchctl.diagnostics.health.services.libvirt import observe_libvirt
-from vswitchctl.diagnostics.health.services.vm_interfaces import InterfaceObserver
+from vswitchctl.diagnostics.health.vm_interfaces import InterfaceObserver
 from vswitchctl.features.dhcp.health import observe_dhcp
 from vswitchctl.features.libvirt_networks.health import RangeObserver
 from vswitchctl.features.libvirt_networks.health_vm_names import NameObserver

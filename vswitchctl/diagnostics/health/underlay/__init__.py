@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.diagnostics.health.observer import HealthSources, Observer
-from vswitchctl.diagnostics.health.underlay.layout import Layouts
+from vswitchctl.diagnostics.health.underlay_layout import Layouts
 from vswitchctl.features.bonds.health import LacpNegotiations
 from vswitchctl.features.lan.health import UplinkObserver
 from vswitchctl.features.lan.health_vlans import VlanObserver

@@ -8,9 +8,9 @@ from typing import Final
 
 from vswitchctl.diagnostics.tracing.stages.branch import Visit, is_flood
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.diagnostics.tracing.stages.policy import acl_stage, limit_stage
-from vswitchctl.diagnostics.tracing.stages.routing import nat_stage, router_stage
 from vswitchctl.diagnostics.tracing.verdict import is_foreign
+from vswitchctl.features.acl.trace import acl_stage, limit_stage
+from vswitchctl.features.routing.trace import nat_stage, router_stage
 from vswitchctl.model.views.trace import Stage, StageKind
 from vswitchctl.pipeline import tables
 

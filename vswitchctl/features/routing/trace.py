@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.features.nat.trace import Translation
+from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import Stage

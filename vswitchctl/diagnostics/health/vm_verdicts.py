@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
-from vswitchctl.diagnostics.health.services.vm_expectations import ExpectedInterface, RefusedNic
+from vswitchctl.diagnostics.health.vm_expectations import ExpectedInterface, RefusedNic
 from vswitchctl.model.state.domains import Domain, DomainInterface
 from vswitchctl.model.views.health import Health
 

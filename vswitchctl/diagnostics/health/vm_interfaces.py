@@ -9,14 +9,14 @@ from typing import Final
 
 from vswitchctl.compiler.vifs import PLUGGABLE
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
-from vswitchctl.diagnostics.health.services.topology_cache import TopologyCache, is_applied
-from vswitchctl.diagnostics.health.services.vm_expectations import (
+from vswitchctl.diagnostics.health.topology_cache import TopologyCache, is_applied
+from vswitchctl.diagnostics.health.vm_expectations import (
     ExpectedInterface,
     RefusedNic,
     expected_interfaces,
 )
-from vswitchctl.diagnostics.health.services.vm_history import VmHistory, is_running
-from vswitchctl.diagnostics.health.services.vm_verdicts import (
+from vswitchctl.diagnostics.health.vm_history import VmHistory, is_running
+from vswitchctl.diagnostics.health.vm_verdicts import (
     WORKING,
     Verdict,
     judge_absent_vm,
