@@ -18,6 +18,21 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+__all__ = [
+    "Aborted",
+    "ApplyError",
+    "Conflict",
+    "Forbidden",
+    "InternalError",
+    "InvalidTopology",
+    "NotFound",
+    "Outdated",
+    "RetryableError",
+    "Unreachable",
+    "UserError",
+    "VswitchctlError",
+]
+
 
 class VswitchctlError(Exception):
     """Base of the tree. `message` says what and why, `remedy` what to do about it."""

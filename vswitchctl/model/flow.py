@@ -15,6 +15,19 @@ from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
 
+__all__ = [
+    "CountedFlow",
+    "Entry",
+    "Flow",
+    "FlowKey",
+    "FlowTable",
+    "FlowValue",
+    "PartedTable",
+    "cookie",
+    "priority",
+    "table_id",
+]
+
 FlowKey = bytes
 FlowValue = bytes
 FlowTable = dict[FlowKey, FlowValue]

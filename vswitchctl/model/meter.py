@@ -10,6 +10,20 @@ from typing import NamedTuple
 
 from vswitchctl.model.state.resources import Owner
 
+__all__ = [
+    "NUMBERS",
+    "OURS",
+    "PACKET_IN_SLOT",
+    "SLOTS",
+    "Meter",
+    "MeterTable",
+    "MeterValue",
+    "is_ours",
+    "limits_packet_ins",
+    "meter_id",
+    "supported_meters",
+]
+
 MeterValue = bytes
 MeterTable = Mapping[int, MeterValue]
 """Meter id -> value."""

@@ -9,6 +9,50 @@ from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.state.resources import Owner
 
+__all__ = [
+    "CONNECTED_ROUTE",
+    "SERVICE",
+    "UNFOLLOWED",
+    "AclRule",
+    "AclSet",
+    "AddressTerm",
+    "AllowedSource",
+    "Coverage",
+    "FloatingNat",
+    "FloatingRange",
+    "FloatingSource",
+    "ForwardNat",
+    "KnownAddress",
+    "KnownMac",
+    "LanGateway",
+    "LanWatch",
+    "Limit",
+    "Membership",
+    "NatHop",
+    "Neighbour",
+    "NextHop",
+    "NextHopProbe",
+    "PortAcl",
+    "PortLimits",
+    "PortSecurity",
+    "Prefix",
+    "RoutedNetwork",
+    "SentOn",
+    "ServedAddress",
+    "Switch",
+    "SwitchNat",
+    "SwitchNetwork",
+    "SwitchPort",
+    "SwitchRoute",
+    "SwitchRouter",
+    "SwitchService",
+    "TunnelGuard",
+    "TunnelPacket",
+    "Underlay",
+    "VlanHandover",
+    "VlanResponder",
+]
+
 
 class Membership(NamedTuple):
     """A port's membership in one network.

@@ -14,6 +14,51 @@ from vswitchctl.pipeline.layout import Number, Part, Var, number
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.tables import Table
 
+__all__ = [
+    "NICIRA",
+    "OFPP_IN_PORT",
+    "OFPP_LOCAL",
+    "OFPP_MAX",
+    "OFPP_NORMAL",
+    "OFPP_TABLE",
+    "VID_PRESENT",
+    "VLAN_VID",
+    "Action",
+    "Spec",
+    "Target",
+    "apart",
+    "check_pkt_larger",
+    "clone",
+    "conjunction",
+    "controller",
+    "copy_spec",
+    "ct",
+    "ct_clear",
+    "dec_ttl",
+    "drop",
+    "encoded",
+    "in_port",
+    "learn",
+    "load",
+    "load_spec",
+    "move",
+    "names",
+    "nat",
+    "nat_pool",
+    "output",
+    "output_reg",
+    "output_spec",
+    "pad",
+    "pop_vlan",
+    "push_vlan",
+    "resubmit",
+    "set_field",
+    "set_queue",
+    "set_vlan",
+    "size",
+    "translate_as_before",
+]
+
 NICIRA = 0x00002320
 """NX_VENDOR_ID."""
 

@@ -12,6 +12,8 @@ from vswitchctl.model.meter import Meter
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.tables import Table
 
+__all__ = ["APP_GROUP", "App", "MeterApp", "Part", "PartedApp", "Parts", "ReadingApp", "load_apps", "single"]
+
 APP_GROUP = "vswitchctl.apps"
 
 

@@ -18,6 +18,24 @@ from vswitchctl.model.rule_places import Places, places_in
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
 
+__all__ = [
+    "LEARNED_RULE",
+    "MAGIC",
+    "MASK",
+    "RULE_BITS",
+    "AclCookie",
+    "beginning",
+    "cookie",
+    "is_learned",
+    "is_ours",
+    "owners_of",
+    "resolve",
+    "rule_number",
+    "rules_of",
+    "shown_rule",
+    "without_rule",
+]
+
 MAGIC = 0x76 << 56
 MASK = 0xFF << 56
 RULE_BITS = 16

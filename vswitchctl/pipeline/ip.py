@@ -9,6 +9,23 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from struct import unpack_from
 
+__all__ = [
+    "ARP",
+    "ETHERNET",
+    "ICMP",
+    "ICMPV6",
+    "IPV4",
+    "IPV6",
+    "NAMES",
+    "SCTP",
+    "TCP",
+    "UDP",
+    "IpPacket",
+    "frame_words",
+    "read_ip",
+    "version_of",
+]
+
 ETHERNET = 14
 IPV4, IPV6 = 0x0800, 0x86DD
 ARP = 0x0806

@@ -11,6 +11,8 @@ from typing import Any, NamedTuple, cast
 
 from vswitchctl.errors import InternalError
 
+__all__ = ["Column", "Layout", "Number", "Part", "Term", "Var", "joined", "number", "packed", "picker"]
+
 Column = Sequence[int]
 
 

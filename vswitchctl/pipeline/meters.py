@@ -7,6 +7,8 @@ from struct import Struct
 from vswitchctl.errors import InternalError
 from vswitchctl.model.meter import MeterValue
 
+__all__ = ["BURST", "KBPS", "PKTPS", "bits", "meter_parts", "meter_text", "packets"]
+
 KBPS, PKTPS, BURST = 1, 2, 4
 """ofp_meter_flags: kilobits or packets per second; with a size of the burst. Open vSwitch counts a meter's
 packets whatever OFPMF_STATS says, so that flag stays out."""

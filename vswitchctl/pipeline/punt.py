@@ -19,6 +19,23 @@ from vswitchctl.pipeline.app import App
 from vswitchctl.pipeline.registers import PUNT_REASON, Bits
 from vswitchctl.pipeline.tables import PUNT, Table
 
+__all__ = [
+    "MAGIC",
+    "OFPP_CONTROLLER",
+    "SHARED",
+    "Answer",
+    "AnsweringApp",
+    "Opcode",
+    "PacketIn",
+    "PacketOut",
+    "answers_of",
+    "continue_in",
+    "opcode_of",
+    "punt",
+    "send_in_share",
+    "tenant_punt",
+]
+
 MAGIC = 0x76
 """First byte of our userdata, as of our cookies."""
 

@@ -9,6 +9,39 @@ from dataclasses import dataclass
 
 from vswitchctl.pipeline.fields import METADATA, REG, Field
 
+__all__ = [
+    "ACL_SET",
+    "ARP_LEARNED",
+    "ASKING",
+    "DENIED",
+    "FLOODED",
+    "FLOOD_PART",
+    "GATEWAY_WORDS",
+    "LEARN",
+    "MESH",
+    "METADATA",
+    "NAT_IN_REPEATED",
+    "NAT_OUT_REPEATED",
+    "NETWORK",
+    "NEXT_HOP_MAC",
+    "NEXT_HOP_WORDS",
+    "NEXT_MTU",
+    "NO_FLOOD",
+    "OUT_PORT",
+    "PUNT_REASON",
+    "PUNT_RULE",
+    "REG",
+    "REGISTERS",
+    "REJECTED",
+    "REMEMBERED",
+    "ROUTED_FROM",
+    "ROUTER",
+    "SCRATCH",
+    "TOO_LARGE",
+    "ZONE",
+    "Bits",
+]
+
 
 @dataclass(frozen=True, slots=True)
 class Bits:
