@@ -16,13 +16,12 @@ from vswitchctl.api.access import HostDep, WaitingDep, in_thread
 from vswitchctl.api.check import known
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
-from vswitchctl.topology.sharing import sharing
+from vswitchctl.topology.sharing import POLICY_SECTIONS, sharing
 
 YAML: Final = "application/yaml"
 """RFC 9512."""
@@ -113,7 +112,7 @@ def _parsed(body: bytes, digest: bytes, last: _Posted | None) -> _Posted:
     try:
         data = from_json(body)
         topology = data["topology"]
-        policy = {name: topology.pop(name) for name in SECTIONS if name in topology}
+        policy = {name: topology.pop(name) for name in POLICY_SECTIONS if name in topology}
         layout = sha256(to_json(topology)).digest()
         if last is not None and last.layout == layout:
             return _Posted(digest, layout, _with_policy(data, policy, last.document.topology))
@@ -125,7 +124,7 @@ def _parsed(body: bytes, digest: bytes, last: _Posted | None) -> _Posted:
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
     """The document of `data` with the layout of the last topology. Raises ValidationError, a ValueError."""
     read = Topology.model_validate_json(to_json({"name": last.name, **policy}))
-    topology = last.model_copy(update={name: getattr(read, name) for name in SECTIONS})
+    topology = last.model_copy(update={name: getattr(read, name) for name in POLICY_SECTIONS})
     return TopologyDocument.model_validate({**data, "topology": topology})
 
 

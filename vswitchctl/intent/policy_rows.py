@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.intent.rows import Key, Part, entity_part, place_children, place_rules
 from vswitchctl.intent.tables import ACL, TOPOLOGY, Held
 from vswitchctl.model.intent import Stored
 from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.sharing import POLICY_SECTIONS
 
-POLICY = tuple(held for held in TOPOLOGY.holds if held.column in SECTIONS)
+POLICY = tuple(held for held in TOPOLOGY.holds if held.column in POLICY_SECTIONS)
 
 
 def of_policy(entities: Collection[str]) -> bool:
     """Whether all of them are groups, ACLs or their rules."""
-    return all(entity.partition("/")[0] in SECTIONS for entity in entities)
+    return all(entity.partition("/")[0] in POLICY_SECTIONS for entity in entities)
 
 
 def with_policy(

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.sharing import POLICY_SECTIONS
 
 
 class Halves:
@@ -21,7 +21,7 @@ class Halves:
         return self._half(topology, policy=False)
 
     def _half(self, topology: Topology, *, policy: bool) -> Topology:
-        names = [n for n in Topology.model_fields if (n in SECTIONS) == policy]
+        names = [n for n in Topology.model_fields if (n in POLICY_SECTIONS) == policy]
         values = tuple(getattr(topology, name) for name in names)
         known = self._known.get(policy)
         if known is not None and same(known[0], values):

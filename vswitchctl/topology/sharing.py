@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.model.topology import Topology
 
-LAYOUT: Final = tuple(name for name in Topology.model_fields if name not in SECTIONS)
+POLICY_SECTIONS: Final = ("groups", "acls")
+"""The sections of a topology that can change without an effect on its devices and addresses."""
+
+LAYOUT: Final = tuple(name for name in Topology.model_fields if name not in POLICY_SECTIONS)
 """The fields of a topology but its groups and ACLs."""
 
 

@@ -41,7 +41,7 @@ from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import Placing
-from vswitchctl.topology.sharing import LAYOUT, shares_layout
+from vswitchctl.topology.sharing import LAYOUT, POLICY_SECTIONS, shares_layout
 from vswitchctl.topology.short_forms import expand
 from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 
@@ -366,7 +366,7 @@ def _same_layout(topology: Topology, known: Topology) -> bool:
 
 def changed_policy(topology: Topology, known: Topology) -> Iterator[tuple[str, str]]:
     """(section, name) of each ACL and group that differs, or that only one of the two has."""
-    for section in acls.SECTIONS:
+    for section in POLICY_SECTIONS:
         some, others = getattr(topology, section), getattr(known, section)
         names = sorted(name for name in some.keys() | others.keys() if some.get(name) != others.get(name))
         yield from ((section, name) for name in names)

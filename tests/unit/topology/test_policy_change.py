@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.features.acl.checks import SECTIONS, users
+from vswitchctl.features.acl.checks import users
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
@@ -22,6 +22,7 @@ from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.policy_file import load_entry
+from vswitchctl.topology.sharing import POLICY_SECTIONS
 from vswitchctl.topology.validate import LAYOUT_CHECKS, validate, validate_edit, validate_submitted
 
 
@@ -87,7 +88,7 @@ def test_checks_of_the_layout_read_no_group_and_no_acl() -> None:
     for seed in range(20):
         topology = document(Random(seed))
         layout = topology.model_copy()
-        for section in SECTIONS:
+        for section in POLICY_SECTIONS:
             del layout.__dict__[section]  # to read it raises AttributeError
         for check in LAYOUT_CHECKS:
             assert tuple(check(Subject(layout))) == tuple(check(Subject(topology)))

@@ -27,9 +27,6 @@ from vswitchctl.topology.checks.vm_references import (
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members, tenant_of
 
-SECTIONS = ("groups", "acls")
-"""The sections of a topology that nothing else of it depends on."""
-
 PORTLESS = ("sctp", 132)
 """SCTP: conntrack of the userspace datapath tracks its addresses and not its ports."""
 

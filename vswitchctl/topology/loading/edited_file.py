@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.features.acl.checks import SECTIONS
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, place_of, place_of_source
 from vswitchctl.topology.loading.model_validation import check_shape
+from vswitchctl.topology.sharing import POLICY_SECTIONS
 from vswitchctl.topology.validate import entity_sources, validate_submitted
 
 _KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)
@@ -97,7 +97,7 @@ def _edited(text: str, last: ReadFile) -> Document | None:
 
 def _around(text: str, start: int, end: int) -> _Span | None:
     """The ACLs or groups that a part of a text is in; None where it is not in these alone."""
-    head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in SECTIONS)
+    head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in POLICY_SECTIONS)
     found = _HEAD.match(text, head) if head else None
     if found is None or found.end() > start:
         return None
