@@ -1,6 +1,5 @@
 """OpenFlow driver: flows as encoded bytes, changed in atomic bundles; a flow monitor reports drift."""
 
-import vswitchctl.drivers.openflow.bare_os_ken  # noqa: F401  # before others import os-ken
 from vswitchctl.drivers.openflow.channel import Limits
 from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 from vswitchctl.drivers.openflow.meters import ObservedMeters
