@@ -12,7 +12,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator
 
 from vswitchctl import config_file
 from vswitchctl.errors import UserError
-from vswitchctl.model.endpoints import check_private_way
+from vswitchctl.model.document.ovsdb_addresses import check_private_way
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.time_scale import scaled
 

@@ -48,12 +48,12 @@ from stand_ins import BRIDGE
 from usage import cpu_seconds, resident_kb
 from watch import END, watched
 
-from vswitchctl.model.access import TokenView
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import FlowView, OperationState, OperationView
+from vswitchctl.model.views.tokens import TokenView
 from vswitchctl.model.views.topology import TopologyDocument
 
 SIZES = (100, 1000, 10_000)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.ofports import Numbering
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.queue import PortQueue
 from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, ObservedOvs, OvsState, PortKey

@@ -23,8 +23,8 @@ from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.reporter import Reporter
-from vswitchctl.model.access import Role, StoredToken
 from vswitchctl.model.views.migrations import Departure, Outcome
+from vswitchctl.model.views.tokens import Role, StoredToken
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import Settings
 

@@ -23,7 +23,7 @@ from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
 from vswitchctl.errors import UserError
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.access import Role, StoredToken
+from vswitchctl.model.views.tokens import Role, StoredToken
 from vswitchctl.settings import Settings
 
 DAEMONS = ("intent", "ovsdb-server", "ovs-vswitchd")

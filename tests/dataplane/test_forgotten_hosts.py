@@ -14,8 +14,8 @@ from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.reporter import Reporter
 from vswitchctl.intent.tables import FAILED_TUNNEL, SAID_BY_HOSTS
-from vswitchctl.model.members import JoiningNic
-from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.state.members import JoiningNic
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.migrations import Departure
 

@@ -10,7 +10,7 @@ from tests.support.database.intent_server import IntentServer
 from tests.support.samples.moving_vm import NIC, topology
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
 
 __all__ = ["connect"]

@@ -27,7 +27,7 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
 from vswitchctl.intent.tables import ARRIVAL, ASIDE, FAILED_TUNNEL, MEMBER, MOVE
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, entities
 
 __all__ = ["connect"]

@@ -24,7 +24,7 @@ from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.history import DESTROYED_KEPT, GENERATIONS_KEPT
 from vswitchctl.intent.past import UNKNOWN
 from vswitchctl.intent.server import schema_path
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology, entities
 
 __all__ = ["connect"]

@@ -8,7 +8,7 @@ from threading import Thread
 from tests.support.database.clients import SECONDS, Open, connect, lans
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.migration_records import record
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Step
 
 __all__ = ["connect"]

@@ -18,9 +18,9 @@ from tests.support.database.cluster_hosts import Site
 from tests.support.database.member_hosts import DOMAIN, MAC, MemberHost
 from tests.support.switch.instances import run
 from vswitchctl.features.libvirt_networks.doctor import member_findings
-from vswitchctl.model.members import JoiningNic
-from vswitchctl.model.moves import Move
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.members import JoiningNic
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.topology.load import load_text
 
 TOPOLOGY = """

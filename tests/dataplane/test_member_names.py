@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.daemon.stack import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.members import JoiningNic
+from vswitchctl.model.state.members import JoiningNic
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.queries.vm_references import named_ends, vm_references
 

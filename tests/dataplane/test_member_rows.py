@@ -17,9 +17,9 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
 from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.intent import PolicyChange
-from vswitchctl.model.members import JoiningNic
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.model.state.intent import PolicyChange
+from vswitchctl.model.state.members import JoiningNic
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.load import load_text
 

@@ -18,7 +18,7 @@ from tests.support.switch.netlink_host import NAMES, PATIENCE, Host
 from vswitchctl.drivers.netlink import kernel, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.requests import GROUPS
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import VethEnd, VethSpec
 
 pytestmark = pytest.mark.default

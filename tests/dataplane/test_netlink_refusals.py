@@ -15,7 +15,7 @@ from tests.support.paths import ROOT
 from tests.support.switch.instances import run, unique
 from tests.support.switch.netlink_host import NAMES, NETNS, Host, until
 from vswitchctl.drivers.netlink import message
-from vswitchctl.model.plan import Change, Kind
+from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import Owner, VethEnd, VethSpec
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.switch.netlink_host import NO_OVS, Host, netlink_host, until
 from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import NetlinkState, OvsState, RouteSpec, UnderlaySpec
 from vswitchctl.reconcile.host_state import with_underlays
 from vswitchctl.reconcile.plan import plan_wiring

@@ -19,7 +19,7 @@ from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps

@@ -16,7 +16,7 @@ from vswitchctl.drivers.processes import database_file
 from vswitchctl.errors import Conflict, NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
-from vswitchctl.model.access import NewToken, Role
+from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki.tokens import TokenService
 
 pytestmark = pytest.mark.default

@@ -15,7 +15,7 @@ import pytest
 from tests.support.daemon.stack import Stack, reused, until
 from tests.support.daemon.two_hosts import two_hosts
 from tests.support.scenarios.outsiders import inside, outsider
-from vswitchctl.model.derived_macs import derived_mac
+from vswitchctl.model.document.derived_macs import derived_mac
 
 stack = reused
 

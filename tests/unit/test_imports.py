@@ -67,7 +67,7 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
         import_when_used("networkx")
         from vswitchctl.daemon import main
         from vswitchctl.compiler.compile import compile_topology
-        from vswitchctl.model.intent import Stored
+        from vswitchctl.model.state.intent import Stored
         from vswitchctl.model.state.resources import Facts
         from vswitchctl.model.topology import Topology
         from vswitchctl.pipeline.app import load_apps

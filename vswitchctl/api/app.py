@@ -11,15 +11,15 @@ from starlette.routing import BaseRoute
 
 from vswitchctl import __version__
 from vswitchctl.api import problems
-from vswitchctl.api.access import WAITING_CALLS
-from vswitchctl.api.describe import TAGS, describe
+from vswitchctl.api.dependencies import WAITING_CALLS
 from vswitchctl.api.fan_out import Alone, Peers
 from vswitchctl.api.host import Host
+from vswitchctl.api.host_proxy import Relay
 from vswitchctl.api.http.authentication import Guard, calls_of
 from vswitchctl.api.http.head import HeadAsGet
 from vswitchctl.api.http.idempotency import IdempotencyKeys
 from vswitchctl.api.http.limits import ApiLimits, BodyLimit
-from vswitchctl.api.relay import Relay
+from vswitchctl.api.openapi import TAGS, describe
 from vswitchctl.api.routes import acl_counters as acls
 from vswitchctl.api.routes import (
     connections,

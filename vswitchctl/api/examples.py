@@ -13,7 +13,6 @@ from pydantic import BaseModel
 from vswitchctl.api.object_examples import OBJECT_EXAMPLES
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
-from vswitchctl.model.access import CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router, RouterRoute, Topology
 from vswitchctl.model.views import common as views
@@ -27,6 +26,7 @@ from vswitchctl.model.views.map import MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
 from vswitchctl.model.views.plan import DeclaredChange, DeclaredPlan, FieldChange, TrafficChange
 from vswitchctl.model.views.status import StatusView
+from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.views.top import TopView
 
 NAME: Final = "web"

@@ -1,7 +1,7 @@
 """Fan a list request out to all hosts and merge the replies; report hosts that fail.
 
 A list of views that are `OnHost` covers every host, and with `?host=NAME` one: then that host's daemon
-answers in this one's place (`api/relay.py`). Requests of other hosts are not fanned out again.
+answers in this one's place (`api/host_proxy.py`). Requests of other hosts are not fanned out again.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ import httpx
 from fastapi import Depends, Request
 from pydantic import ValidationError
 
-from vswitchctl.api.access import caller_of
+from vswitchctl.api.dependencies import caller_of
 from vswitchctl.cluster.api_errors import UNREACHABLE, Reply
 from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlError
-from vswitchctl.model.hosts import Question, StoredHost
+from vswitchctl.model.state.hosts import Question, StoredHost
 from vswitchctl.model.views.common import Counted, OnHost, View
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled

@@ -13,10 +13,10 @@ from typing import NamedTuple
 from fastapi import Request
 
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled
-from vswitchctl.api.lists import PAGE_MAX, decoded, encoded, strange
+from vswitchctl.api.pagination import PAGE_MAX, decoded, encoded, strange
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import RetryableError, UserError
-from vswitchctl.model.hosts import Question
+from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery, FlowSort
 

@@ -14,8 +14,8 @@ from fastapi import APIRouter, Depends
 from fastapi.routing import APIRoute
 from starlette.routing import compile_path
 
-from vswitchctl.api.access import PREFIX, confirm
-from vswitchctl.api.lists import LINK, listed
+from vswitchctl.api.dependencies import PREFIX, confirm
+from vswitchctl.api.pagination import LINK, listed
 from vswitchctl.model.views.common import Problem
 
 PROBLEMS: Final[dict[int | str, dict[str, Any]]] = {

@@ -23,8 +23,8 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
-from vswitchctl.model.access import Caller
 from vswitchctl.model.views.common import OperationView, Problem
+from vswitchctl.model.views.tokens import Caller
 from vswitchctl.plurals import counted
 
 MEDIA_TYPE = "application/problem+json"

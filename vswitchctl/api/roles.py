@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from fastapi.routing import iter_route_contexts
 from starlette.routing import BaseRoute, compile_path
 
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 
 READING = frozenset({"GET", "HEAD"})
 _MARK = "__vswitchctl_access__"

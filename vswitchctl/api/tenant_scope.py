@@ -22,13 +22,13 @@ from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
 from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.memo import Latest
-from vswitchctl.model.access import TenantName
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.common import AclLogLine, FlowView, TenantView, TopologyView, View
 from vswitchctl.model.views.connections import ConnectionQuery, MacQuery
 from vswitchctl.model.views.entities import RouterView
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.model.views.topology import TopologyDetail
 from vswitchctl.model.views.trace import FaultView, TraceRequest, TraceView, Way
 from vswitchctl.model.views.vms import VmView

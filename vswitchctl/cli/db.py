@@ -26,7 +26,7 @@ from vswitchctl.plurals import counted
 if TYPE_CHECKING:
     from vswitchctl.cluster.backup import Upkeep
     from vswitchctl.cluster.members import Cluster
-    from vswitchctl.model.cluster import ClusterView, MemberView
+    from vswitchctl.model.views.database import ClusterView, MemberView
     from vswitchctl.settings import Settings
 
 COLUMNS = ("MEMBER", "ID", "ROLE", "REACHABLE", "")
@@ -326,7 +326,7 @@ def _say(json: bool, document: dict[str, object], text: str, kept: Path | None =
 
 
 def _summary(view: ClusterView) -> str:
-    from vswitchctl.model.cluster import FAILED
+    from vswitchctl.model.views.database import FAILED
 
     about = f"schema {view.schema_version}, {view.size:,} bytes"
     if view.kind == "remote":

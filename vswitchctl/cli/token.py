@@ -15,7 +15,7 @@ from vswitchctl.errors import UserError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.access import CreatedToken, TokenView
+    from vswitchctl.model.views.tokens import CreatedToken, TokenView
 
 COLUMNS = ("NAME", "ID", "ROLE", "TENANT", "EXPIRES", "LAST USED")
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
@@ -82,7 +82,7 @@ def create(
     """
     from pydantic import ValidationError
 
-    from vswitchctl.model.access import CreatedToken, NewToken, Role
+    from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role
 
     lifetime = None if expires is None else _seconds(expires)
     try:
@@ -114,7 +114,7 @@ def list_tokens(ctx: typer.Context, json: JsonOption = False) -> None:
 
     The list shows when each token was last used since the daemon started.
     """
-    from vswitchctl.model.access import TokenView
+    from vswitchctl.model.views.tokens import TokenView
 
     with context.client(ctx) as client:
         tokens = client.list("/tokens", TokenView)
@@ -168,7 +168,7 @@ def _row(token: TokenView) -> tuple[str, ...]:
 
 def _seconds(text: str) -> int:
     """'30d' -> 2592000. Raises UserError."""
-    from vswitchctl.model.access import LIFETIME_MAX
+    from vswitchctl.model.views.tokens import LIFETIME_MAX
 
     found = re.fullmatch(r"([1-9][0-9]{0,8})([smhdw])", text)
     seconds = int(found[1]) * UNITS[found[2]] if found is not None else 0

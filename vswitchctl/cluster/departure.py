@@ -9,7 +9,7 @@ from vswitchctl.drivers.processes.directory_lock import exclusive
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.member_file import addresses_in
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.endpoints import member_address
+from vswitchctl.model.document.ovsdb_addresses import member_address
 from vswitchctl.settings import Settings
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, Literal, NamedTuple
 
-from vswitchctl.model.cluster import FAILED, ClusterView
+from vswitchctl.model.views.database import FAILED, ClusterView
 
 LAGGING: Final = 100
 """Log entries that a member may lag behind the leader: each is one transaction, sent within milliseconds."""

@@ -25,8 +25,8 @@ from vswitchctl.drivers.processes.directory_lock import exclusive
 from vswitchctl.drivers.processes.intent_server import COMMAND_SECONDS, IntentServer, schema_file
 from vswitchctl.drivers.processes.member_file import log_fault, topologies_in, write_standalone
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
-from vswitchctl.model.cluster import ClusterView, MemberView
-from vswitchctl.model.endpoints import ServerAddress, member_address
+from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
+from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.plurals import counted
 from vswitchctl.settings import Settings, make_private
 from vswitchctl.time_scale import scaled

@@ -18,7 +18,7 @@ import httpx
 
 from vswitchctl.cluster.api_errors import Reply, cause, error_of
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.model.hosts import FOR_TENANT, Question, StoredHost
+from vswitchctl.model.state.hosts import FOR_TENANT, Question, StoredHost
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private
 from vswitchctl.pki.reloading import OfFiles

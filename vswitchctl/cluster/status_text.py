@@ -6,7 +6,7 @@ import re
 from typing import Literal, NamedTuple
 
 from vswitchctl.errors import InternalError
-from vswitchctl.model.cluster import MemberView
+from vswitchctl.model.views.database import MemberView
 
 SILENT_ELECTIONS = 2
 """Election timers of silence until a member counts as unreachable: a leader sends three messages in each."""

@@ -32,9 +32,9 @@ from vswitchctl.features.tunnels.underlay_errors import find_culprit
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.flow import PartedTable
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.meter import Meter
 from vswitchctl.model.rule_places import Places
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import (
     AnsweredGateway,
     DesiredState,

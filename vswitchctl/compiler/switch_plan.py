@@ -18,7 +18,7 @@ from vswitchctl.features.lan.compile import LanPlan, heartbeat_end
 from vswitchctl.features.nat.compile import NatPlan
 from vswitchctl.features.qos.compile import limits_what_comes_in, port_limits
 from vswitchctl.features.routing.compile import narrowed, switch_routers
-from vswitchctl.model.derived_macs import vlan_probe_station
+from vswitchctl.model.document.derived_macs import vlan_probe_station
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from vswitchctl.model.members import is_ours, libvirt_name
 from vswitchctl.model.state.bridge_port import ISOLATED
 from vswitchctl.model.state.domains import (
     BYPASSES,
@@ -17,6 +16,7 @@ from vswitchctl.model.state.domains import (
     VifKey,
     VmFacts,
 )
+from vswitchctl.model.state.members import is_ours, libvirt_name
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.queries.vm_references import JoinedInterface

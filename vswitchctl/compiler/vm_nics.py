@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vswitchctl.model.document.vlan_interfaces import nic_of
-from vswitchctl.model.members import is_ours
 from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.members import is_ours
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.graph.mtu import network_mtus
 

@@ -21,9 +21,9 @@ from vswitchctl.features.lan.compile import heartbeat_end, heartbeats
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.tunnels.compile import Tunnel, tunnel_ends_of, tunnels
 from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.placement import HOME, local_part
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
-from vswitchctl.model.endpoints import parse_server_address
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.host_device import DeviceUse, host_port, host_port_peer
 from vswitchctl.model.state.resources import (

@@ -11,9 +11,9 @@ from typing import NamedTuple
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.rule_places import allocate_places
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
-from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.members import libvirt_names
 from vswitchctl.model.meter import NUMBERS
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import (
     VLAN_MAX,
     VLAN_MIN,

@@ -61,9 +61,9 @@ from vswitchctl.intent.rows import (
 )
 from vswitchctl.intent.sources import changed_sources
 from vswitchctl.intent.tables import ACL, APPLIED, TOPOLOGY, Value
-from vswitchctl.model.api_user import ACTING
-from vswitchctl.model.intent import GenerationKind, PolicyChange, Stored, Unconfirmed
+from vswitchctl.model.state.intent import GenerationKind, PolicyChange, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology, count_of
+from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import Status
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.sharing import shares_layout

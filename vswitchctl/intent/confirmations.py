@@ -16,7 +16,7 @@ from vswitchctl.intent.history import GENERATIONS_KEPT
 from vswitchctl.intent.operations import Operation
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.tables import CONFIRMATION
-from vswitchctl.model.intent import Unconfirmed
+from vswitchctl.model.state.intent import Unconfirmed
 
 
 class ConfirmCommand(IntentCommand):

@@ -30,7 +30,7 @@ from vswitchctl.intent.tables import (
     TOPOLOGY,
 )
 from vswitchctl.intent.token_replica import TokenReplica
-from vswitchctl.model.endpoints import hosts_of
+from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.plurals import counted
 from vswitchctl.settings import UNIX
 from vswitchctl.time_scale import scaled

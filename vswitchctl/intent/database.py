@@ -33,15 +33,15 @@ from vswitchctl.intent.status_commands import (
 )
 from vswitchctl.intent.tables import APPLIED, ARRIVAL, DEPARTURE, FAILED_TUNNEL, MIGRATION, MOVE
 from vswitchctl.intent.token_commands import AddTokenCommand, RemoveTokenCommand
-from vswitchctl.model.access import StoredToken, Tokens
 from vswitchctl.model.document.placement import daemons
-from vswitchctl.model.hosts import Report, StoredHost
-from vswitchctl.model.intent import Generation, Intent, PolicyChange, Stored, Unconfirmed
-from vswitchctl.model.members import JoiningNic, Member
-from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.state.hosts import Report, StoredHost
+from vswitchctl.model.state.intent import Generation, Intent, PolicyChange, Stored, Unconfirmed
+from vswitchctl.model.state.members import JoiningNic, Member
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.migrations import Departure, MigrationView
+from vswitchctl.model.views.tokens import StoredToken, Tokens
 from vswitchctl.time_scale import scaled
 
 TIMEOUT_SECONDS = scaled(5.0)

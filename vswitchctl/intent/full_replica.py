@@ -15,8 +15,8 @@ from typing import Any
 
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.intent import Stored, Unconfirmed
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Stored, Unconfirmed
 from vswitchctl.time_scale import scaled
 
 IDLE_SECONDS = 300.0

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from vswitchctl.intent.sources import changed_sources, flat
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import SEPARATE, Topology, link_name
 from vswitchctl.plurals import counted
 

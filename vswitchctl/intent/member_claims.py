@@ -17,8 +17,8 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from vswitchctl.intent.member_notes import ADDRESS, MAC, NAME, VM, ZONE, Notes, dispute_note, lock_subjects
-from vswitchctl.model.members import Member, RefusedClaim, node_name
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.members import Member, RefusedClaim, node_name
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Interface, Vm
 from vswitchctl.time_scale import scaled
 

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from vswitchctl.model.members import JoiningNic, Member
+from vswitchctl.model.state.members import JoiningNic, Member
 
 MAX_NAME_RANK: Final = 1 << 62
 """The limit for a rank that is computed from another host's row, which may hold any 64-bit integer."""

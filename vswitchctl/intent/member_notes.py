@@ -18,7 +18,7 @@ from uuid import UUID, uuid5
 
 from vswitchctl.intent.operations import Operation
 from vswitchctl.intent.tables import MEMBER
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.members import Member
 
 LOCK, HANDOVER, DISPUTE, VOID = "lock", "handover", "dispute", "void"
 """The kinds of notes. A lock is void if its row has another UUID than the hash of its subject."""

@@ -33,9 +33,9 @@ from vswitchctl.intent.operations import Operation, at_revision
 from vswitchctl.intent.own_rows import members
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.tables import MEMBER
-from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.members import JoiningNic, Member
 from vswitchctl.model.meter import NUMBERS
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.members import JoiningNic, Member
 from vswitchctl.model.topology import Vm
 from vswitchctl.topology.addresses.automatic import NetworkAddresses, Taken
 from vswitchctl.topology.members import LAST_ZONE, addresses

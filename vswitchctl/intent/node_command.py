@@ -18,10 +18,10 @@ from vswitchctl.intent.operations import operations
 from vswitchctl.intent.own_rows import members
 from vswitchctl.intent.past import Step, added
 from vswitchctl.intent.replica import Replica
-from vswitchctl.model.api_user import ACTING
 from vswitchctl.model.document.node_change import NodeChange, entities_at, links_at
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.api_requests import ACTING
 
 MakeChange = Callable[[Stored], NodeChange]
 """Makes the change for the topology as it is stored now, or raises UserError."""

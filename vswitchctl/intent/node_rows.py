@@ -26,8 +26,8 @@ from vswitchctl.intent.rows import (
 )
 from vswitchctl.intent.tables import CLAIM, CLAIMS, LINK, TOPOLOGY
 from vswitchctl.model.document.node_change import NodeChange, links_at
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.meter import NUMBERS
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology.single_node import part_with
 

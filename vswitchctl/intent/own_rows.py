@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE
-from vswitchctl.model.members import Member
-from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.state.members import Member
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.topology.graph.failed_tunnels import Failed
 
 

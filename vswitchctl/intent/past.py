@@ -11,7 +11,7 @@ from typing import Any
 from vswitchctl.intent.history import GENERATIONS_KEPT, Form, Patch, packed, patched, unpacked
 from vswitchctl.intent.operations import Operation
 from vswitchctl.intent.tables import GENERATION, HISTORY
-from vswitchctl.model.intent import Generation, GenerationKind
+from vswitchctl.model.state.intent import Generation, GenerationKind
 
 UNKNOWN = "no details are available, because an older version of vswitchctl stored this generation"
 """Summary of a generation that an older version wrote."""

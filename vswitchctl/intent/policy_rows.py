@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from vswitchctl.intent.rows import Key, Part, entity_part, place_children, place_rules
 from vswitchctl.intent.tables import ACL, TOPOLOGY, Held
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.rule_places import Places
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.sharing import POLICY_SECTIONS
 

@@ -19,9 +19,9 @@ from vswitchctl.intent.past import Past, past_of
 from vswitchctl.intent.rows import Key, Part, keyed, to_stored
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, TOPOLOGY, Table
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member, RefusedClaim
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member, RefusedClaim
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, Failed
 from vswitchctl.topology.members import MemberNodes
 from vswitchctl.topology.queries.current_hosts import Relocation

@@ -9,7 +9,7 @@ from functools import partial
 
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.migrations import Departure, MigrationView
 
 LOG = logging.getLogger(__name__)

@@ -37,8 +37,8 @@ from vswitchctl.intent.tables import (
 )
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.rule_places import NO_PLACES, Places
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.sharing import alike
 

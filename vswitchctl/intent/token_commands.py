@@ -8,7 +8,7 @@ from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.commands import assign
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.tables import TOKENS
-from vswitchctl.model.access import StoredToken
+from vswitchctl.model.views.tokens import StoredToken
 
 
 class AddTokenCommand(IntentCommand):

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any
 
-from vswitchctl.model.access import Role, StoredToken, Tokens
+from vswitchctl.model.views.tokens import Role, StoredToken, Tokens
 
 LOG = logging.getLogger(__name__)
 

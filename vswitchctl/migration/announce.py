@@ -19,8 +19,8 @@ from vswitchctl.drivers.conntrack.select import REFRESH
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.logs import about
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import link_name, links_of, split_end
 from vswitchctl.model.views.connections import MacView

@@ -22,8 +22,8 @@ from vswitchctl.migration.lost_hosts import Holders
 from vswitchctl.migration.machines import Machines
 from vswitchctl.migration.namespaces import namespaces
 from vswitchctl.migration.state_machine import Guest, desired_reports
-from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from queue import Queue
 
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.migrations import Departure
 
 MEASURED_SECONDS = 1.0

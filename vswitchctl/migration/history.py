@@ -22,8 +22,8 @@ from vswitchctl.migration.departed import OutgoingMigrations
 from vswitchctl.migration.state_machine import Guest
 from vswitchctl.migration.timeline import approached, comes, done, followed, handing, migration_events
 from vswitchctl.model.flow import PartedTable
-from vswitchctl.model.moves import Move
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, link_name, links_of
 from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Step

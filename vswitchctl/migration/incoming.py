@@ -21,9 +21,9 @@ from vswitchctl.logs import about
 from vswitchctl.migration.history import MigrationHistory, Transfer
 from vswitchctl.migration.outgoing import connection_table, request_connections
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.loop import Loop

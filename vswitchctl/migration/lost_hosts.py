@@ -10,7 +10,7 @@ from typing import Final
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.hosts import Question
+from vswitchctl.model.state.hosts import Question
 from vswitchctl.time_scale import scaled
 
 SETTLED: Final = scaled(3.0)

@@ -13,8 +13,8 @@ from typing import NamedTuple, TypeVar
 from vswitchctl.memo import Latest
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.document.placement import layout_parts, placement
-from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.state.domains import Domain, ObservedDomains
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.queries.current_hosts import bases

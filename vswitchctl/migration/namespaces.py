@@ -10,8 +10,8 @@ from functools import cache
 
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Namespace, Topology, link_name, links_of
 from vswitchctl.topology.queries.current_hosts import bases, whereabouts

@@ -15,8 +15,8 @@ from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections,
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import NotFound, Unreachable
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.loop import Loop
 

@@ -18,9 +18,9 @@ from vswitchctl.migration.evacuate import Evacuation
 from vswitchctl.migration.evacuation_targets import spread
 from vswitchctl.migration.result import with_record
 from vswitchctl.model.document.placement import HOME, placement
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.domains import Domain
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.model.views.common import HostView
 from vswitchctl.model.views.vms import (

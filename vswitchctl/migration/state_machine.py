@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
-from vswitchctl.model.moves import Arrival, Move
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.topology.queries.current_hosts import whereabouts
 
 

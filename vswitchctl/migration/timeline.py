@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase, Step, StepView
 from vswitchctl.plurals import counted

@@ -26,13 +26,14 @@ from pydantic import (
     model_validator,
 )
 
-from vswitchctl.model import derived_macs
-from vswitchctl.model.derived_macs import derived_mac
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document import derived_macs
 from vswitchctl.model.document.acl import Cidr, Rule
 from vswitchctl.model.document.address_ranges import address_range, one_range
+from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.dhcp import ClientDhcp, DhcpSwitch, is_absent
 from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.qos import Bursts, Dscp, PacketRates, Rate, Rates, Storm
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
@@ -47,7 +48,6 @@ from vswitchctl.model.document.spellings import (
     tunnel_address,
 )
 from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
-from vswitchctl.model.endpoints import parse_server_address
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 
 VLAN_MIN, VLAN_MAX = 1, 4094

@@ -16,8 +16,8 @@ from hashlib import sha256
 from typing import Protocol
 
 from vswitchctl.errors import NotFound
-from vswitchctl.model import access
-from vswitchctl.model.access import Caller, CreatedToken, NewToken, StoredToken, TokenView, tenant_name
+from vswitchctl.model.views import tokens as access
+from vswitchctl.model.views.tokens import Caller, CreatedToken, NewToken, StoredToken, TokenView, tenant_name
 from vswitchctl.topology.nearest import one_of
 
 PREFIX = "vsc_"

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from vswitchctl.drivers.ovsdb.ofports import Numbering
 from vswitchctl.errors import InternalError
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import (
     DesiredState,
     ObservedNetlink,

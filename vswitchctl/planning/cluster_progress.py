@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from typing import Literal
 
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.hosts import Report
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import Report
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.common import HostProgress, OperationState, OperationView
 from vswitchctl.planning.progress import FINISHED, KEPT, Operations
 

@@ -13,7 +13,7 @@ from vswitchctl.intent.allocation import (
     taken_zones,
 )
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 
 

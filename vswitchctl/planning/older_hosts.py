@@ -9,8 +9,8 @@ from typing import Final
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import ClientDhcp
-from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import EndpointNode, Group, Node, Topology
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.dhcp import dhcp_settings

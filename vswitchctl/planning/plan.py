@@ -20,9 +20,9 @@ from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler, needs
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.placement import local_part
-from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import PlanView

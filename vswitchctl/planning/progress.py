@@ -22,7 +22,7 @@ from typing import Literal
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import NotFound
-from vswitchctl.model.api_user import ACTING
+from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import OperationState, OperationView
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.plurals import counted

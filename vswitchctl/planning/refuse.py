@@ -12,9 +12,9 @@ from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, entity_of, unqueued
 from vswitchctl.intent.allocation import claims, underlays
 from vswitchctl.model.document.placement import is_here
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.meter import meter_id
 from vswitchctl.model.state.domains import VifKey, VmFacts
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.topology.graph.mtu import long_packets

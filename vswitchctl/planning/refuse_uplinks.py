@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from vswitchctl.compiler.used_uplinks import KernelUplink, abandoned, coming, hindrance
 from vswitchctl.diagnostics.doctor.addresses import idle_addresses
 from vswitchctl.errors import Conflict
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 

@@ -11,8 +11,8 @@ from vswitchctl.diagnostics.doctor.switch import LEAST
 from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.meter import limits_packet_ins
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs
 from vswitchctl.model.views.common import PlanView
 from vswitchctl.pipeline.app import App

@@ -5,7 +5,7 @@ from __future__ import annotations
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound, Outdated, UserError
 from vswitchctl.model.document.node_change import NodeChange, NodeDocument, entities_at
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses

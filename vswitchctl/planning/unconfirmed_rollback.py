@@ -9,7 +9,7 @@ from typing import Protocol
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import Forbidden, NotFound, Outdated, VswitchctlError
-from vswitchctl.model.intent import Unconfirmed
+from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled

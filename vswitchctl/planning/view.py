@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.model.flow import FlowKey, FlowValue, PartedTable
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.meter import supported_meters
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs
 from vswitchctl.model.views.common import FlowCount, PlanView
 from vswitchctl.planning.vm_protection import limits_left_off

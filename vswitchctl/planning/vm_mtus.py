@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from vswitchctl.compiler.vm_nics import VmNic, running_nic_mtus
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Mapping
 
 from vswitchctl.compiler.protection import join_sentences, unprotected
 from vswitchctl.errors import Conflict
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.domains import VifKey, VmFacts
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, Vm
 
 

@@ -12,7 +12,7 @@ from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.intent import PolicyChange, Stored, Unconfirmed
+from vswitchctl.model.state.intent import PolicyChange, Stored, Unconfirmed
 from vswitchctl.model.views.common import OperationView
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent

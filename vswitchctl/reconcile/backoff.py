@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
 FIRST, LONGEST = 0.5, 30.0

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.logs import about
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import (
     DesiredState,
     Facts,

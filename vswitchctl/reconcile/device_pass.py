@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from vswitchctl.logs import about
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import host_port_peer
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner, PortKey, Remark, whole_topology
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.flow_pass import FlowPass

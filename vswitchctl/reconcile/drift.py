@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.model.meter import MeterValue
-from vswitchctl.model.plan import Change, Kind
+from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.pipeline.cookies import RULE_BITS
 from vswitchctl.reconcile.passes import Delta, Doings, Pass

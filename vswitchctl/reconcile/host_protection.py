@@ -9,10 +9,10 @@ from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.features.libvirt_networks.compile import own_networks
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import OwnNetwork, is_ours, libvirt_names
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import OwnNetwork, is_ours, libvirt_names
 from vswitchctl.model.state.resources import DesiredState, Owner, Remark
 from vswitchctl.model.topology import Uplink
 from vswitchctl.plurals import counted

@@ -19,10 +19,10 @@ from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
 from vswitchctl.features.libvirt_networks.compile import network_states, own_networks
 from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import libvirt_names
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.state.resources import (
     DesiredState,
     Device,

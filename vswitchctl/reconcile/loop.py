@@ -19,7 +19,7 @@ from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowD
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
 from vswitchctl.features.conntrack.reused_zones import Zones
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.kinds import Kind as FlowKind

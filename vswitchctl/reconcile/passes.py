@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from vswitchctl.model.flow import FlowKey, FlowValue
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import Member
 from vswitchctl.model.meter import MeterValue
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs, Owner, Remark
 
 K = TypeVar("K", bound=Hashable)

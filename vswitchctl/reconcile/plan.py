@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from vswitchctl.memo import Latest
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.host_device import host_port, host_port_peer
 from vswitchctl.model.state.queue import QueuesSpec
 from vswitchctl.model.state.resources import (

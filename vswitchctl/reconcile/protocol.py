@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import Protocol
 
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.plan import Change, Failure
+from vswitchctl.model.state.changes import Change, Failure
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.queue import PortQueue
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, PortKey
 

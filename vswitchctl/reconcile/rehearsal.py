@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from vswitchctl.errors import Conflict, RetryableError, Unreachable
 from vswitchctl.model.flow import Flow, FlowKey, FlowTable, FlowValue, PartedTable, cookie
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsBridgeSpec, Owner
 from vswitchctl.model.topology import device_name
 from vswitchctl.pipeline.cookies import resolve

@@ -1,6 +1,6 @@
 """Members of networks as nodes of their topology, like declared ones. Pure.
 
-A NIC is a member by naming the network in its domain's XML: see `model/members.py`. What the file declares
+A NIC is a member by naming the network in its domain's XML: see `model/state/members.py`. What the file declares
 takes precedence, and a NIC that collides with it is refused.
 """
 
@@ -15,10 +15,10 @@ from typing import Final
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.document.vlan_interfaces import unlinked
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import DEFAULT_GROUP, Member
-from vswitchctl.model.members import effective as effective  # noqa: PLC0414  # most modules import it here
 from vswitchctl.model.meter import NUMBERS
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import DEFAULT_GROUP, Member
+from vswitchctl.model.state.members import effective as effective  # noqa: PLC0414  # most modules import it here
 from vswitchctl.model.topology import (
     Bridge,
     Interface,

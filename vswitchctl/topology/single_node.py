@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from vswitchctl.errors import UserError
-from vswitchctl.model.derived_macs import DERIVED
+from vswitchctl.model.document.derived_macs import DERIVED
 from vswitchctl.model.document.node_change import NodeChange, NodeDocument, is_of, links_at
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from vswitchctl.compiler.vifs import PLUGGABLE
-from vswitchctl.model.members import NAME_MAX, is_ours, node_name
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
+from vswitchctl.model.state.members import NAME_MAX, is_ours, node_name
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.vms.import_lans import lan_node

@@ -19,8 +19,6 @@ from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.document.vlan_interfaces import nic_of
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import libvirt_names, network_bridge
 from vswitchctl.model.state.domains import (
     DEFAULT_MTU,
     Addresses,
@@ -31,6 +29,8 @@ from vswitchctl.model.state.domains import (
     VifKey,
     VmFacts,
 )
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import libvirt_names, network_bridge
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Interface, LinuxBridge, Topology, Vm
 from vswitchctl.model.views.common import Status

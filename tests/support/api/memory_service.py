@@ -23,12 +23,12 @@ from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.concurrent_writes import refuse_outdated
-from vswitchctl.model.api_user import ACTING
 from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.intent import Generation, GenerationKind, Intent, PolicyChange, Unconfirmed
-from vswitchctl.model.intent import Stored as StoredIntent
+from vswitchctl.model.state.intent import Generation, GenerationKind, Intent, PolicyChange, Unconfirmed
+from vswitchctl.model.state.intent import Stored as StoredIntent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, Group, LinuxBridge, Topology, link_name
+from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import (
     AclLogLine,
     AclRuleView,

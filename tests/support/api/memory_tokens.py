@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.model.access import StoredToken, Tokens
+from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 
 class MemoryTokens:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.support.api.served_api import document
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 
 V, O, A = Role.VIEWER, Role.OPERATOR, Role.ADMIN  # noqa: E741 - a table wants short names
 

@@ -17,8 +17,8 @@ from vswitchctl.api.app import create_app
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.api.http.server import ApiServer, Tcp
 from vswitchctl.api.http.tls import TlsFiles
-from vswitchctl.model.access import NewToken, Role
-from vswitchctl.model.hosts import FOR_TENANT
+from vswitchctl.model.state.hosts import FOR_TENANT
+from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki import authority
 from vswitchctl.pki.tokens import TokenService
 

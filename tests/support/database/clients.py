@@ -13,7 +13,7 @@ from tests.support.database.intent_server import IntentServer
 from tests.support.samples.rich_topology import RICH
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
 
 SECONDS = 60

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.topology.load import load_text
 
 SHOP = """\

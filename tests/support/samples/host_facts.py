@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 from vswitchctl.diagnostics.doctor.paths import needs_of
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.host_facts import (
     BridgeFact,
     CertificateFact,
@@ -15,6 +14,7 @@ from vswitchctl.model.state.host_facts import (
     KernelFacts,
     SwitchFacts,
 )
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.support.samples.address_owners import topology
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.connections import MacView
 
 INTENT = {"t": Stored(topology({}), 1, {})}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import with_members
 

@@ -15,7 +15,7 @@ import pytest
 from tests.support.daemon.stack import Stack, pings, run, until_pinged
 from tests.support.scenarios.outsiders import inside, outsider
 from tests.support.traffic.frames import octets, packet_socket
-from vswitchctl.model.derived_macs import gateway_mac
+from vswitchctl.model.document.derived_macs import gateway_mac
 
 DESK, PUBLIC, FLOATING = "198.51.100.50", "198.51.100.60", "198.51.100.20"
 GATEWAY_MAC = gateway_mac("outer", "wan")

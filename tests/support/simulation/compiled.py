@@ -6,7 +6,7 @@ from typing import Any
 
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_vnis, allocate_zones
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps

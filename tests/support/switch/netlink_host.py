@@ -16,7 +16,7 @@ from tests.support.switch.instances import HostNamespace, host_namespace, run, u
 from vswitchctl.drivers.netlink import NetlinkDriver, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.driver import BEING_REMOVED
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.resources import (
     ROOT,
     LinuxBridgeSpec,

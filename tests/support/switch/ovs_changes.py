@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import ObservedOvs, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 
 TOPOLOGY = "lab"

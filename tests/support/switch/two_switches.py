@@ -18,7 +18,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps

@@ -27,7 +27,7 @@ from vswitchctl.cluster.api_errors import Reply, unreachable_hosts
 from vswitchctl.errors import Forbidden, InternalError, NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.rows import to_part, to_stored
-from vswitchctl.model.hosts import Question, StoredHost
+from vswitchctl.model.state.hosts import Question, StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import AclRuleView, FlowView
 from vswitchctl.model.views.topology import TopologyDocument

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from tests.support.api.served_api import DEADLINE, Served, document, served_api, topology
 from tests.support.api.shared_host import fill
-from vswitchctl.api.lists import Page, page_of
+from vswitchctl.api.pagination import Page, page_of
 from vswitchctl.model.views.common import AclRuleView, FlowView, PortView, Status
 
 

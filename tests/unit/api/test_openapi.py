@@ -10,8 +10,8 @@ import jsonschema
 import pytest
 
 from tests.support.api.served_api import new_app
-from vswitchctl.api.describe import TAGS
 from vswitchctl.api.examples import EXAMPLES
+from vswitchctl.api.openapi import TAGS
 
 OPERATIONS = {
     "get_map": "GET /map",

@@ -10,11 +10,11 @@ import pytest
 from pydantic import ValidationError
 
 from tests.support.simulation.policies import document, policy
-from vswitchctl.api.check import check
-from vswitchctl.api.document import DocumentParser, FileParser
+from vswitchctl.api.topology_parsing import DocumentParser, FileParser
+from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.formats.networkx_io import dump_yaml

@@ -24,8 +24,8 @@ from vswitchctl.api import problems
 from vswitchctl.api.http.limits import BODY_MAX, ApiLimits
 from vswitchctl.api.http.protocol import PeerCheckedProtocol
 from vswitchctl.errors import ApplyError, InternalError, Unreachable, VswitchctlError
-from vswitchctl.model.access import Role
 from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.tokens import Role
 
 API = Path(problems.__file__).parent
 LIMITS = ApiLimits(rate=0.001, burst=3, body=0.1)

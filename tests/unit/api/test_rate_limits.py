@@ -8,7 +8,7 @@ import pytest
 from tests.support.api.served_api import document
 from tests.support.api.served_tls import served_tls
 from vswitchctl.api.http.limits import VIEWER_BODY_MAX, ApiLimits, Buckets, Slots, limits_of, site_of
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.settings import Settings
 
 FEW = ApiLimits(rate=0.001, burst=3)

@@ -19,10 +19,10 @@ from tests.support.api.roles import TABLE, A, Ask, O, V
 from tests.support.api.served_api import new_app
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.api.shared_host import fill
-from vswitchctl.api.access import PREFIX
+from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.http.authentication import calls_of
 from vswitchctl.api.http.limits import ApiLimits
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 
 ROOT = ("/openapi.json", "/metrics")
 """What is not below the API's prefix."""

@@ -15,17 +15,17 @@ import pytest
 from tests.support.api.served_api import new_app
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.api.shared_host import OTHER, SHARED, fill, traced
-from vswitchctl.api.access import HostDep
+from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.tenant_scope import Scopes, TenantScope
 from vswitchctl.errors import Forbidden, NotFound
-from vswitchctl.model.access import tenant_name
-from vswitchctl.model.hosts import FOR_TENANT
+from vswitchctl.model.state.hosts import FOR_TENANT
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import BridgeView, PortView, Status
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.tokens import tenant_name
 from vswitchctl.model.views.trace import FaultView, TraceView
 from vswitchctl.topology.queries.tenants import own
 from vswitchctl.topology.validate import validate

@@ -18,7 +18,7 @@ from tests.support.api.served_tls import ServedTls, host_files, served_tls
 from vswitchctl.api.http.server import ApiServer, Tcp
 from vswitchctl.api.http.tls import TlsFiles, bind_tcp, parse_address
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.pki import authority
 
 CUT = httpx.RemoteProtocolError, httpx.ReadError

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.support.api.served_api import Served, document
-from vswitchctl.api import lists
+from vswitchctl.api import pagination as lists
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import Unreachable
 

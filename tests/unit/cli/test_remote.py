@@ -13,7 +13,7 @@ from tests.support.api.command_line import CommandLine, Result, plain
 from tests.support.api.served_tls import ServedTls, host_files, served_tls
 from tests.support.api.shared_host import fill
 from vswitchctl.api.http.limits import ApiLimits
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 
 
 @pytest.fixture

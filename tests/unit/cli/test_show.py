@@ -17,7 +17,7 @@ from vswitchctl.cli.show.leases import lease_state
 from vswitchctl.cli.show.nouns import SPELLINGS
 from vswitchctl.diagnostics.inventory.address_use import subnet_views
 from vswitchctl.errors import Conflict
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.vms import NicView, VmView

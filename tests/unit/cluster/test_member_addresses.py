@@ -8,7 +8,7 @@ import pytest
 
 from vswitchctl.drivers.processes.intent_server import check_free
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.model.endpoints import member_address
+from vswitchctl.model.document.ovsdb_addresses import member_address
 
 
 def test_a_server_may_start_before_its_host_has_the_address() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from vswitchctl.cluster.own_member import LOOK_SECONDS, RETRY_SECONDS, OwnMember
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.cluster import ClusterView, MemberView
+from vswitchctl.model.views.database import ClusterView, MemberView
 
 ADDRESS = "ssl:192.0.2.3:6643"
 

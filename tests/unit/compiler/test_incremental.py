@@ -28,8 +28,8 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.flow import Flow, PartedTable, cookie
-from vswitchctl.model.intent import PolicyChange, Stored
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
 from vswitchctl.model.switch import Coverage, PortAcl, Switch, SwitchPort
 from vswitchctl.model.topology import AllowedPair, Bridge, EndpointNode, Topology, split_end

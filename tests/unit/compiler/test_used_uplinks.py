@@ -12,9 +12,9 @@ import pytest
 from vswitchctl.compiler.compile import Compiler, compile_topology
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.errors import Conflict
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.plan import Action, Kind
+from vswitchctl.model.state.changes import Action, Kind
 from vswitchctl.model.state.host_device import DeviceUse, host_port_peer
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import (
     Facts,
     HostPortSpec,

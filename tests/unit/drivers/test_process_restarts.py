@@ -8,7 +8,7 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.processes.restart_log import KEPT, RestartLog
 from vswitchctl.drivers.processes.supervisor import MAX_BACKOFF, backoff
-from vswitchctl.model.restarts import LATELY_SECONDS, Restart, restart_problems
+from vswitchctl.model.state.restarts import LATELY_SECONDS, Restart, restart_problems
 from vswitchctl.reconcile.passes import Doings, Pass
 
 NOW = 1e9

@@ -14,7 +14,7 @@ from vswitchctl.intent.commands import WritePolicyCommand, WriteTopologyCommand
 from vswitchctl.intent.rows import Part, place_rules, to_part, to_stored
 from vswitchctl.intent.tables import CONFIRMATION, MEMBER
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
 
 

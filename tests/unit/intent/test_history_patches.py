@@ -23,7 +23,7 @@ from vswitchctl.intent.history import (
     unpacked,
 )
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
 
 SOURCES = {

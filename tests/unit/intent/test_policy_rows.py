@@ -13,7 +13,7 @@ from vswitchctl.intent.history import difference, form_of, forms_of, summary
 from vswitchctl.intent.policy_rows import new_parts, of_policy, with_policy
 from vswitchctl.intent.rows import Part, to_part, to_stored
 from vswitchctl.intent.sources import changed_sources
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.topology.sharing import shares_layout
 

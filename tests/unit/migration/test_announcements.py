@@ -9,8 +9,8 @@ import pytest
 from tests.support.samples.shared_lan import site
 from vswitchctl.migration.announce import Announcer
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.reconcile.passes import Pass
 
 HANDED_OVER = (Move("hv1", "site", "db", 1, "hv2", "br-1"),)

@@ -16,9 +16,9 @@ from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.migration.machines import Machines
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.intent import PolicyChange
-from vswitchctl.model.moves import Arrival, Move
 from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
+from vswitchctl.model.state.intent import PolicyChange
+from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.topology.queries.current_hosts import Relocation, relocated

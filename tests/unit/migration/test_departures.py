@@ -9,7 +9,7 @@ import pytest
 
 from vswitchctl.migration.departed import OutgoingMigrations
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.migrated_vms import Move
 
 MOVE = Move("hv1", "site", "db1", 1, "hv2", "br0")
 LEAVING = Guest("site", "db1", "hv1", "br0", GuestState.LEAVING, ported=True, domain="db1")

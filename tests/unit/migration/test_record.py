@@ -13,8 +13,8 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
 from vswitchctl.migration.history import KEPT, REFUSED, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.moves import Move
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Phase, Step
 

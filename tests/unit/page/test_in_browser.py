@@ -16,9 +16,9 @@ from tests.support.api.served_api import document
 from tests.support.api.served_tls import ServedTls, served_tls
 from tests.support.browser import CHROMIUM, drawn, drawn_names, save_screenshot
 from tests.support.paths import ROOT
-from vswitchctl.model.access import Role
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.time_scale import scaled
 

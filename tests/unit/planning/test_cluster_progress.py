@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from tests.support.samples.passes import Passes, outcome
-from vswitchctl.model.hosts import Report
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import Report
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import Everywhere, Reports

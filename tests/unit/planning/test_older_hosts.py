@@ -6,8 +6,8 @@ import pytest
 
 from vswitchctl import __version__
 from vswitchctl.errors import Conflict
-from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_keys
 from vswitchctl.topology.load import load_text
 

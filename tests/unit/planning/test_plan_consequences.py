@@ -10,8 +10,8 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.cli.plan_text import address_lines, traffic_lines
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.planning.declared import traffic as traffic_module
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.intent import Unconfirmed
+from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.planning import unconfirmed_rollback as unconfirmed
 from vswitchctl.planning.unconfirmed_rollback import UnconfirmedChanges
 

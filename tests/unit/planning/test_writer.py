@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.support.simulation.compiled import allocated
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.events import EventFilter
 from vswitchctl.model.views.topology import TopologyDocument

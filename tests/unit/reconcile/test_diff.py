@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import (
     DesiredState,
     NamespaceSpec,

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.telemetry.derive_events import MOST, derive_events, 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.model.flow import cookie
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.resources import (
     DesiredState,

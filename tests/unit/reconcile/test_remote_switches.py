@@ -21,8 +21,8 @@ from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.intent.device_claims import Claims, check_claims
 from vswitchctl.intent.rows import to_part
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.placement import RemoteSwitch, local_part, placement, remote_switches
-from vswitchctl.model.endpoints import parse_server_address
 from vswitchctl.model.state.resources import (
     AnsweredGateway,
     DesiredState,

@@ -13,9 +13,9 @@ from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.migration.history import port_flows
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.moves import Move
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import beginning

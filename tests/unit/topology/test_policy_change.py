@@ -16,7 +16,7 @@ from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.checks import users
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology.checks.subject import Subject

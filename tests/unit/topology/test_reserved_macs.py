@@ -10,11 +10,11 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.model.derived_macs import derived_mac
+from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe

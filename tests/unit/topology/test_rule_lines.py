@@ -13,7 +13,7 @@ from vswitchctl.features.acl.checks import users
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.operations import operations
 from vswitchctl.intent.rows import sources_of, to_part
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.writer import refuse_invalid_change
 from vswitchctl.topology import TopologyBuilder, load_text

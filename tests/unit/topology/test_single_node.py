@@ -9,12 +9,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document
-from vswitchctl.api.check import check
+from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.history import document_of, form_of, patched
 from vswitchctl.intent.node_command import undo_of_node
 from vswitchctl.model.document.node_change import NodeChange, NodeDocument, links_at
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Link, Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.single_node import node_change

@@ -22,7 +22,7 @@ from tests.support.samples.costly_files import (
     with_nat,
 )
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.api.check import check
+from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument

@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.doctor import subnets
 from vswitchctl.intent.history import document_of, form_of
 from vswitchctl.intent.rows import to_part, to_stored
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology import Document, load_text
 from vswitchctl.topology.schema import json_schema

@@ -13,8 +13,8 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.features.acl.compile import AclSets, acl_rules
 from vswitchctl.features.conntrack.revoked_connections import Revoked
 from vswitchctl.features.routing.compile import switch_routers
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member, node_name
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member, node_name
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Doings, Pass, outcomes
 from vswitchctl.topology.addresses.automatic import NetworkAddresses

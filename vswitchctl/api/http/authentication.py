@@ -23,10 +23,10 @@ from vswitchctl.api.http.sessions import Sessions
 from vswitchctl.api.problems import URN, problem_of, problem_response
 from vswitchctl.api.roles import Call, Calls
 from vswitchctl.errors import Forbidden, VswitchctlError
-from vswitchctl.model.access import Caller, Role, tenant_name
-from vswitchctl.model.api_user import ACTING
-from vswitchctl.model.hosts import FOR_TENANT
+from vswitchctl.model.state.hosts import FOR_TENANT
+from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.tokens import Caller, Role, tenant_name
 from vswitchctl.pki.tokens import TokenService
 from vswitchctl.plurals import counted
 

@@ -21,10 +21,10 @@ from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from vswitchctl.api.access import in_thread
+from vswitchctl.api.dependencies import in_thread
 from vswitchctl.api.http.conditional import Condition
-from vswitchctl.api.outcome import BEGUN, Write
 from vswitchctl.api.problems import URN, http_problem, problem_response
+from vswitchctl.api.write_replies import BEGUN, Write
 from vswitchctl.errors import NotFound
 from vswitchctl.model.api_limits import MAX_WRITE_WAIT
 from vswitchctl.model.views.common import OperationView, Problem

@@ -15,7 +15,7 @@ from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.settings import Settings
 
 BODY_MAX = 32 * 2**20

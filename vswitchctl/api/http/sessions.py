@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from vswitchctl.api.http.peer import Peer
-from vswitchctl.model.access import Caller
+from vswitchctl.model.views.tokens import Caller
 from vswitchctl.pki.tokens import TokenService
 
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import Depends, Query
 
-from vswitchctl.api.access import HostDep
+from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.drivers.conntrack.select import Leaving

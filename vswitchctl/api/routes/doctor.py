@@ -7,13 +7,13 @@ from typing import Annotated
 
 from fastapi import Depends, Request
 
-from vswitchctl.api.access import PREFIX, HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import is_of_one, peers_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.routes.hosts import own_views, read_others
 from vswitchctl.diagnostics.doctor import hosts
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.hosts import Question
+from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.views.doctor import FindingView
 
 router = noun_router("doctor", "/doctor")

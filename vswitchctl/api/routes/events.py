@@ -11,9 +11,9 @@ from typing import Annotated, Literal
 from fastapi import Depends, Header, Query, Request
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.access import HostDep
-from vswitchctl.api.lists import array
+from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.pagination import array
 from vswitchctl.diagnostics.telemetry.journal import EventBatch, Journal
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, EventView, HostEventView

@@ -10,11 +10,11 @@ from typing import Annotated, Literal
 from fastapi import Depends, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import HEADER, unreachable
 from vswitchctl.api.flow_pages import Cursor, flows_of_hosts, place_of
-from vswitchctl.api.lists import LINK, PAGE_MAX, array, chunks, next_link, wants_lines
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.pagination import LINK, PAGE_MAX, array, chunks, next_link, wants_lines
 from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import UNREACHABLE
 from vswitchctl.errors import UserError

@@ -10,7 +10,7 @@ from typing import Annotated, Final, TypeVar
 
 from fastapi import Query, Request
 
-from vswitchctl.api.access import PREFIX, HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import Peers, is_of_one, located, parsed, peers_of
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
@@ -23,8 +23,8 @@ from vswitchctl.diagnostics.doctor.site_status import site_status
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.model.hosts import Question, StoredHost
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.hosts import Question, StoredHost
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import PartView, View
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import Health, HealthView, PartKind

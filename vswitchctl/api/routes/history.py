@@ -6,11 +6,11 @@ from typing import Annotated
 
 from fastapi import Path, Query, Request, Response
 
-from vswitchctl.api.access import HostDep
-from vswitchctl.api.check import check, known
+from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.http.conditional import GENERATION_MAX, TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.outcome import ACCEPTED, CreateDep
+from vswitchctl.api.topology_validation import check, known
+from vswitchctl.api.write_replies import ACCEPTED, CreateDep
 from vswitchctl.model.views.common import OperationView
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.topology import TopologyDocument

@@ -12,14 +12,14 @@ from typing import Annotated
 from fastapi import Depends, Path, Request
 
 from vswitchctl import config_file
-from vswitchctl.api.access import HostDep
+from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.fan_out import EverywhereDep, is_of_one, outcome, parsed, peers_of, question_of
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import followers
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.hosts import StoredHost
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.common import HostView, Status
 
 router = noun_router("hosts", "/hosts")

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 from fastapi import Query, Request, Response
 from pydantic import TypeAdapter
 
-from vswitchctl.api.access import HostDep, InventoryDep
+from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router

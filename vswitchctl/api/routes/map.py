@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fastapi import Request
 
-from vswitchctl.api.access import InventoryDep
+from vswitchctl.api.dependencies import InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access

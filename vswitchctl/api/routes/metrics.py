@@ -9,7 +9,7 @@ from prometheus_client import CollectorRegistry, Counter, Metric
 from prometheus_client.exposition import choose_encoder
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from vswitchctl.api.access import HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.diagnostics.telemetry.metric_families import REQUESTS

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from fastapi import Query
 
-from vswitchctl.api.access import HostDep, TenantDep
+from vswitchctl.api.dependencies import HostDep, TenantDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound

@@ -10,19 +10,19 @@ from functools import partial
 from fastapi import Request, Response
 from pydantic_core import to_json
 
-from vswitchctl.api.access import HostDep, InventoryDep
+from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.outcome import ACCEPTED, ChangeDep, CreateDep
-from vswitchctl.api.planned import planned
+from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
+from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep
 from vswitchctl.errors import NotFound
-from vswitchctl.model.access import Role
 from vswitchctl.model.document.node_change import NodeDocument, node_document
 from vswitchctl.model.topology import EndpointNode, Name
 from vswitchctl.model.views.common import OperationView, PlanView
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.planning.single_node import planned_document
 from vswitchctl.topology.nearest import one_of
 

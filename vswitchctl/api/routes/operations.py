@@ -14,7 +14,7 @@ from anyio import CapacityLimiter
 from fastapi import Query
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.access import HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.model.views.common import OperationState, OperationView

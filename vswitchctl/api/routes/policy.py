@@ -10,10 +10,10 @@ from typing import Annotated
 from fastapi import Query, Response
 
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.outcome import ACCEPTED, ChangeDep, CreateDep, Write
+from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep, Write
 from vswitchctl.errors import Outdated, UserError
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Group, Name
 from vswitchctl.model.views.common import OperationView
 

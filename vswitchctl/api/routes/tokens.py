@@ -6,11 +6,11 @@ from http import HTTPStatus
 
 from fastapi import Response
 
-from vswitchctl.api.access import HostDep, TokensDep
+from vswitchctl.api.dependencies import HostDep, TokensDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
-from vswitchctl.model.access import CreatedToken, NewToken, Role, TokenView, tenant_name
+from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role, TokenView, tenant_name
 from vswitchctl.topology.nearest import one_of
 
 router = noun_router("tokens", "/tokens")

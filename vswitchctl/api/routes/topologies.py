@@ -7,19 +7,19 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from vswitchctl.api.access import HostDep, InventoryDep
-from vswitchctl.api.check import check_on_host, validation
-from vswitchctl.api.document import DOCUMENT, DocumentDep
+from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.outcome import ACCEPTED, ChangeDep, CreateDep
-from vswitchctl.api.planned import planned
+from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
+from vswitchctl.api.topology_parsing import DOCUMENT, DocumentDep
+from vswitchctl.api.topology_validation import check_on_host, validation
+from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep
 from vswitchctl.errors import UserError
-from vswitchctl.model.access import Role
 from vswitchctl.model.views.common import OperationView, PartView, PlanView, TopologyView
 from vswitchctl.model.views.entities import Draft, ValidationView
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDetail
 
 router = noun_router("topologies", "/topologies")

@@ -6,11 +6,11 @@ import dataclasses
 
 from fastapi import Response
 
-from vswitchctl.api.access import HostDep
+from vswitchctl.api.dependencies import HostDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
-from vswitchctl.model.access import Role
 from vswitchctl.model.views.entities import DocumentFindingView, ReadTopology, TopologyText
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import FORMATS, load_text

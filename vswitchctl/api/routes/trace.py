@@ -13,7 +13,7 @@ from anyio import CapacityLimiter
 from fastapi import Query, Request
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled, unreachable
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
@@ -30,7 +30,7 @@ from vswitchctl.diagnostics.tracing.live_hosts import (
 )
 from vswitchctl.diagnostics.verification.hosts import answers_of
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.trace import (
     LIVE_COUNT_MAX,
     LIVE_SECONDS,

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 from fastapi import Query
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.access import HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.routes.operations import AS_IT_COMES

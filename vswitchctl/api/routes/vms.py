@@ -11,7 +11,7 @@ from fastapi import Query
 from fastapi.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from vswitchctl.api.access import HostDep, TenantDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import AS_IT_COMES

@@ -30,7 +30,7 @@ from vswitchctl.model.views.common import (
 
 if TYPE_CHECKING:
     from vswitchctl.model.document.node_change import NodeDocument
-    from vswitchctl.model.intent import PolicyChange
+    from vswitchctl.model.state.intent import PolicyChange
     from vswitchctl.model.views.entities import GenerationView
     from vswitchctl.model.views.events import EventView
     from vswitchctl.model.views.health import HealthView

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from vswitchctl.cli.acls import print_rules
+from vswitchctl.cli.acl_counters import print_rules
 from vswitchctl.cli.show.cells import (
     count_text,
     generation_text,

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 
 from vswitchctl.compiler.vifs import PLUGGABLE
 from vswitchctl.compiler.vm_nics import VmNic, vm_nics
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Bridge
 from vswitchctl.model.views.doctor import FindingView
 

@@ -36,9 +36,6 @@ from vswitchctl.features.tunnels.doctor import sizes
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
 from vswitchctl.model.flow import cookie, table_id
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import OwnNetwork
-from vswitchctl.model.restarts import restart_problems
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey
 from vswitchctl.model.state.host_facts import (
@@ -52,8 +49,11 @@ from vswitchctl.model.state.host_facts import (
     SwitchFacts,
 )
 from vswitchctl.model.state.host_protection import ForeignDevices
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import OwnNetwork
 from vswitchctl.model.state.resources import Device as HostDevice
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner, parse_owner
+from vswitchctl.model.state.restarts import restart_problems
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.verify import ProtectionView

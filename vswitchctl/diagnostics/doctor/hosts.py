@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from statistics import median_low
 from typing import Final
 
-from vswitchctl.model.endpoints import hosts_of
+from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.model.views.common import HostView
 from vswitchctl.model.views.doctor import FindingView
 

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.switch import connection_table
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.doctor import FindingView
 
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}

@@ -7,8 +7,8 @@ from functools import partial
 
 from vswitchctl.compiler.protection import UNPLUGGED, unprotected
 from vswitchctl.model.document.placement import local_part
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import LinuxBridge, Topology, Vm
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.topology.graph.paths import wires

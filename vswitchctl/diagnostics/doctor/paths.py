@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from functools import partial
 
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.host_facts import Device, HostFacts
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.doctor import FindingView

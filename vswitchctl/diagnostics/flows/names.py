@@ -12,7 +12,7 @@ from vswitchctl.errors import NotFound
 from vswitchctl.features.acl.compile import set_numbers
 from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.features.routing.compile import router_numbers
-from vswitchctl.model.intent import Intent, Stored, nodes_at
+from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end
 from vswitchctl.pipeline.words import Names

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
 from vswitchctl.topology.queries.nat import sharing_routers

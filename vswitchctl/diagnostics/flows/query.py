@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields, 
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.flow import CountedFlow, Flow, FlowKey, FlowTable, FlowValue, cookie
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery

@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.health import processes, routing, services, underlay
 from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 
 
 def create_monitor(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import libvirt_names
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.health import Health, HealthView, libvirt_cause
 from vswitchctl.reconcile.loop import Loop

@@ -9,7 +9,7 @@ from typing import Final
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.switch_state import SwitchStateService
 from vswitchctl.drivers.processes.unixctl import Unixctl
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import HealthView, PartKind
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Pass

@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.reconcile.passes import Pass
 
 T = TypeVar("T")

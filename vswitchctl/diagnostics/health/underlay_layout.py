@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.health.observer import HostSnapshot
 from vswitchctl.features.bonds.compile import bond_ports
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import is_switch, placement, remote_switches, tunnel_addresses
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import uplink_cause

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from vswitchctl.features.libvirt_networks.health import range_cause
 from vswitchctl.model.document.vlan_interfaces import nic_of, tag_of
-from vswitchctl.model.intent import Stored, nodes_at
-from vswitchctl.model.members import libvirt_names
+from vswitchctl.model.state.intent import Stored, nodes_at
+from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Interface, Vm, link_name
 from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT

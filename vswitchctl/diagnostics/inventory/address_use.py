@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.features.routing.views import nat_views, route_views
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end
 from vswitchctl.model.views.objects import AddressView, HolderKind, SubnetView
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare

@@ -36,7 +36,7 @@ from vswitchctl.errors import NotFound
 from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent, Stored, entities_at
+from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.model.views.common import LinkView, PartView, TenantView, TopologyView
 from vswitchctl.model.views.entities import GenerationView, GroupView, NetworkView, QosView, RouterView

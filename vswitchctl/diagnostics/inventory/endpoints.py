@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 
 from vswitchctl.diagnostics.inventory.nouns import StatusOf, declared_fields
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import DEFAULT_GROUP, Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import DEFAULT_GROUP, Member
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import (
     EndpointNode,

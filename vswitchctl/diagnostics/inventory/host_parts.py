@@ -13,8 +13,8 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.views import WHOLE, State, Statuses, topology_view, worst_state
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.model.hosts import Question, StoredHost
-from vswitchctl.model.intent import Stored, entities_at
+from vswitchctl.model.state.hosts import Question, StoredHost
+from vswitchctl.model.state.intent import Stored, entities_at
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.common import EntityStatus, PartView, Status
 from vswitchctl.plurals import counted

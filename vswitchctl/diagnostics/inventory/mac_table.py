@@ -9,8 +9,8 @@ from functools import cached_property
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import UserError
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.domains import Addresses, VifKey
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
 from vswitchctl.model.views.connections import MacQuery, MacView

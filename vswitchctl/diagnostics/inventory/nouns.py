@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from vswitchctl.model.intent import Generation, Stored, Unconfirmed
+from vswitchctl.model.state.intent import Generation, Stored, Unconfirmed
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.model.views.common import Status

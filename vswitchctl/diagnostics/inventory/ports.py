@@ -14,8 +14,8 @@ from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import Conflict, RetryableError, Unreachable
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.common import AclRuleView, BridgeView, HostView, PortView, Status
 from vswitchctl.pipeline.cookies import rules_of

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from vswitchctl.drivers.dnsmasq.no_forwarding import forwards_packets
 from vswitchctl.drivers.dnsmasq.request_filter import has_request_filter
 from vswitchctl.model.document.placement import local_part
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import is_ours
 from vswitchctl.model.state.domains import DomainInterface, ObservedDomains
 from vswitchctl.model.state.host_protection import DeviceProtection
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import is_ours
 from vswitchctl.model.state.resources import DesiredState, Device, NamespaceSpec
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.model.views.verify import ProtectionView

@@ -19,8 +19,8 @@ from vswitchctl.features.lan.loops import Seen
 from vswitchctl.features.lan.loops import seen as seen_faults
 from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRouter, pooled
 from vswitchctl.features.qos.views import meter_views, queue_views
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.domains import Addresses, VifKey
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.connections import (

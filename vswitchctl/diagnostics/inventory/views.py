@@ -9,10 +9,10 @@ from itertools import chain
 
 from vswitchctl.compiler.wiring import compile_wiring, link_kind
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue
-from vswitchctl.model.hosts import Report
-from vswitchctl.model.intent import Stored, nodes_at
 from vswitchctl.model.meter import MeterValue
-from vswitchctl.model.plan import Action, Change
+from vswitchctl.model.state.changes import Action, Change
+from vswitchctl.model.state.hosts import Report
+from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, whole_topology
 from vswitchctl.model.topology import link_name, split_end
 from vswitchctl.model.views.common import (

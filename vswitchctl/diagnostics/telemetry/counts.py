@@ -10,8 +10,8 @@ from operator import add, sub
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.model.document.vlan_interfaces import carrier_of
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
 from vswitchctl.model.views.top import TopBy, TopView

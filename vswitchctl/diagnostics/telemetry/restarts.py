@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.model.restarts import Restart, restart_problems
+from vswitchctl.model.state.restarts import Restart, restart_problems
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 

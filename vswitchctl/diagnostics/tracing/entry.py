@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.vm_names import unknown_vm, vm_endpoints
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.topology.graph.paths import forwarding, pair

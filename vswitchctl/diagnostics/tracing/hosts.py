@@ -18,8 +18,8 @@ from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.placement import is_here, is_switch, placement
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.common import BridgeView, PortView, View

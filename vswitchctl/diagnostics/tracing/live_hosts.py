@@ -15,7 +15,7 @@ from vswitchctl.cluster.api_errors import error_in, error_of
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
 from vswitchctl.model.document.placement import is_switch, placement
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from vswitchctl.cluster.peers import AT_ONCE, Peers
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.hosts import Question
+from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.views.health import Blockage, Health, HealthView, ReadHealth
 from vswitchctl.time_scale import scaled
 

@@ -37,7 +37,7 @@ from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.features.dhcp.trace import as_dhcp_request, is_served, reply_addresses
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.trace import Stage, TraceRequest, TraceView, Way

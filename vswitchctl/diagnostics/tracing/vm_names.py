@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.errors import NotFound
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.queries.vm_references import named_ends

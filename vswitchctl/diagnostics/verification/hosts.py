@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.placement import is_switch, placement
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 

@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict
 from vswitchctl.diagnostics.verification.outside import outside_changes
 from vswitchctl.diagnostics.verification.view import decided_by
 from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView

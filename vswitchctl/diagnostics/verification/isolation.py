@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.view import line_of
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.verify import CounterexampleView, IsolationView
 from vswitchctl.pipeline.trace_text import flow_text

@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE, Forward, Range, pool_range
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Interface, Router, Topology
 from vswitchctl.model.views.common import OutsideView
 from vswitchctl.topology.queries.acl_verdicts import Rulings

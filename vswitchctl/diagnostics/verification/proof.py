@@ -40,7 +40,7 @@ from vswitchctl.diagnostics.verification.sample import Sample, SampledPacket, by
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.verify import (

@@ -9,8 +9,8 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.document.placement import is_here, is_switch, placement
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import AssumptionView, ProtectionsView, ProtectionView
 
 

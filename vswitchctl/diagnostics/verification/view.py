@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import (
     deciding_entity,
     in_words,
 )
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 
 

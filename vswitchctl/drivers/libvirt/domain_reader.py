@@ -10,8 +10,8 @@ from typing import Any, Final, Literal, TypeVar
 import libvirt
 
 from vswitchctl.drivers.libvirt import xml
-from vswitchctl.model.members import is_ours
 from vswitchctl.model.state.domains import Domain, LibvirtNetwork
+from vswitchctl.model.state.members import is_ours
 
 T = TypeVar("T")
 

@@ -20,8 +20,8 @@ from vswitchctl.drivers.libvirt.liveness import LivenessCheck
 from vswitchctl.drivers.libvirt.migrate import abort, migrate
 from vswitchctl.drivers.libvirt.own_networks import define, remove
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.members import OwnNetwork
 from vswitchctl.model.state.domains import Addresses, Domain, ObservedDomains, Transport, VifKey
+from vswitchctl.model.state.members import OwnNetwork
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 from vswitchctl.time_scale import scaled
 

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
-from vswitchctl.model.members import is_ours
 from vswitchctl.model.state.domains import LibvirtNetwork
+from vswitchctl.model.state.members import is_ours
 
 DIRECTORY: Final = Path("/var/lib/libvirt/dnsmasq")
 

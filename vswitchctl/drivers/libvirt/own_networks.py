@@ -16,7 +16,7 @@ import libvirt
 
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.model.members import DEFAULT_GROUP, OwnNetwork, is_ours
+from vswitchctl.model.state.members import DEFAULT_GROUP, OwnNetwork, is_ours
 
 
 def network_xml(network: OwnNetwork) -> str:

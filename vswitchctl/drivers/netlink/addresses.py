@@ -6,7 +6,7 @@ import errno
 
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.requests import Batch
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 
 
 def set_addresses(

@@ -30,7 +30,7 @@ from vswitchctl.drivers.netlink.remover import Remover
 from vswitchctl.drivers.netlink.uses import device_uses
 from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.resources import ROOT, ObservedNetlink

@@ -22,7 +22,7 @@ from vswitchctl.drivers.netlink.parse import Link, attributes
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.kernel_limits import IFNAME_MAX
-from vswitchctl.model.plan import Action, Change, Kind
+from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.resources import ROOT, HostPortSpec
 

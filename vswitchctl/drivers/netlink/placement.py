@@ -10,7 +10,7 @@ from typing import Any
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.reader import LinkPlace, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import refused
-from vswitchctl.model.plan import Change, Kind
+from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import ROOT, VethEnd, VethSpec
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from vswitchctl.drivers.netlink import host_addresses, kernel, tap_plugging, underlays
 from vswitchctl.drivers.netlink.reader import LinkPlace, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import Work, refused
-from vswitchctl.model.plan import Change, Kind
+from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import ROOT
 
 

@@ -12,7 +12,7 @@ from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
 from vswitchctl.drivers.netlink.reader import LinkPlace
-from vswitchctl.model.plan import Change, Failure
+from vswitchctl.model.state.changes import Change, Failure
 
 GROUPS = range(0x76000100, 0x7F000000)
 """Device groups (IFLA_GROUP) for links about to be deleted: far from the small numbers that operators use."""

@@ -17,7 +17,7 @@ from vswitchctl.drivers.netlink.bridge_port import port_settings
 from vswitchctl.drivers.netlink.needed_filters import is_kernel_port
 from vswitchctl.drivers.netlink.parse import TAP, Link
 from vswitchctl.drivers.netlink.requests import Batch, Work
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.host_protection import HostFilter
 from vswitchctl.model.state.resources import ROOT, TapSpec
 

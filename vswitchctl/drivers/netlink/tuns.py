@@ -13,7 +13,7 @@ from vswitchctl.drivers.netlink import kernel, message
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import within
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import TunSpec
 
 

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.requests import Batch, Work
-from vswitchctl.model.plan import Change
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import ROOT, RouteSpec, UnderlaySpec
 from vswitchctl.time_scale import scaled
 

@@ -24,7 +24,7 @@ from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, place, taken
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
-from vswitchctl.model.plan import Change, Kind
+from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.host_protection import HostFilter
 from vswitchctl.model.state.resources import (
     ROOT,

@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import UserError
-from vswitchctl.model.endpoints import parse_server_address
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.time_scale import scaled
 
 CONNECT_SECONDS: Final = scaled(5.0)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence, Set
 
 from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 from vswitchctl.errors import ApplyError, Conflict
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.queue import PortQueue
 from vswitchctl.model.state.resources import ObservedOvs, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey

@@ -19,7 +19,7 @@ from vswitchctl.drivers.ovsdb.rows import (
 )
 from vswitchctl.drivers.ovsdb.vifs import adopt, give_back, set_vif
 from vswitchctl.errors import Conflict, VswitchctlError
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.resources import (
     OWNER_KEY,
     OvsBridgeSpec,

@@ -18,7 +18,7 @@ from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.plan import Action, Change, Failure, Kind
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.queue import PortQueue
 from vswitchctl.model.state.resources import ObservedOvs, PortKey

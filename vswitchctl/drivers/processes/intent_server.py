@@ -18,7 +18,7 @@ from vswitchctl.drivers.processes.member_file import addresses_in, log_fault
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.errors import Conflict, Unreachable, UserError
-from vswitchctl.model.endpoints import ServerAddress, member_address
+from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled

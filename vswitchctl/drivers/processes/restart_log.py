@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.model.restarts import Restart
+from vswitchctl.model.state.restarts import Restart
 from vswitchctl.pki.private_file import write_private
 
 LOG = logging.getLogger(__name__)

@@ -19,7 +19,7 @@ from collections.abc import Mapping, Sequence
 
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.plan import Change, Failure
+from vswitchctl.model.state.changes import Change, Failure
 from vswitchctl.model.state.resources import RouteSpec
 
 TRIES = 3

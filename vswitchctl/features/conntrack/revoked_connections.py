@@ -20,9 +20,9 @@ from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.nat.outdated_connections import changed_translations
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent, Stored, nodes_at, zone_parts
-from vswitchctl.model.members import Member
 from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, NUMBERS, Connection
+from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop

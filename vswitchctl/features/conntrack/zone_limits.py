@@ -23,8 +23,8 @@ from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent, nodes_at, zone_parts
 from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.intent import Intent, nodes_at, zone_parts
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.loop import Loop

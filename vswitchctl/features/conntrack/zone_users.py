@@ -11,8 +11,8 @@ from typing import Literal
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.errors import NotFound
 from vswitchctl.features.nat.hosts import shared_routers
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.connections import ConnectionQuery
 from vswitchctl.topology.nearest import one_of

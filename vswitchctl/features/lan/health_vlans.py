@@ -14,7 +14,7 @@ from vswitchctl.features.lan.peer_readiness import PeerReadiness
 from vswitchctl.features.lan.vlan_probes import PathKey, VlanPath, probe_paths
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import is_switch
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
 from vswitchctl.reconcile.loop import Loop

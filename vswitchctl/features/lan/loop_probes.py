@@ -8,8 +8,8 @@ from openflow_apps.lan.loop_probe import loop_probe
 from openflow_apps.switching.l2 import copies_to
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.loops import UplinkNetwork
-from vswitchctl.model.derived_macs import probe_mac, probe_target_mac
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.document.derived_macs import probe_mac, probe_target_mac
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.reconcile.loop import Loop
 
 

@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 from vswitchctl.features.lan.bpdus import BpduPort
 from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
 from vswitchctl.features.port_security.duplicate_macs import Duplicate, duplicates
-from vswitchctl.model.derived_macs import probe_mac
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.document.derived_macs import probe_mac
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView

@@ -15,7 +15,7 @@ from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.routing.announcements import ANNOUNCE_INTERVAL, ANNOUNCEMENTS
 from vswitchctl.memo import same
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import SEPARATE, Uplink, link_name
 from vswitchctl.reconcile.loop import Loop

@@ -15,8 +15,8 @@ from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import NotFound, VswitchctlError
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.common import PartView, Status
 from vswitchctl.time_scale import scaled
 

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Mapping
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Overlay, Topology, Uplink
 from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph.paths import wires

@@ -11,7 +11,7 @@ from typing import Final
 
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher

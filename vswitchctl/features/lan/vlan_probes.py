@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from openflow_apps.lan.vlan_probe import TOKEN_SIZE, local_probe, request, token_of
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.model.derived_macs import vlan_probe_station
+from vswitchctl.model.document.derived_macs import vlan_probe_station
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut
 from vswitchctl.time_scale import scaled

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.features.acl.checks import interface_acls
 from vswitchctl.features.qos.checks import interface_profile
-from vswitchctl.model.members import libvirt_names
+from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Interface, Vm
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 

@@ -7,8 +7,9 @@ from types import MappingProxyType
 from typing import Final
 
 from vswitchctl.model.document.placement import HOME
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import (
+from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import (
     JoiningNic,
     OwnNetwork,
     is_ours,
@@ -17,7 +18,6 @@ from vswitchctl.model.members import (
     network_uuid,
     node_name,
 )
-from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
 from vswitchctl.topology.graph.mtu import network_mtus
@@ -135,7 +135,7 @@ def _declared(
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
     """(domain, MAC address) of the NICs of VMs; and MAC address -> the topologies and tenants with it.
 
-    Derived addresses are left out: none has the prefix of a NIC of libvirt's (`model/derived_macs.py`).
+    Derived addresses are left out: none has the prefix of a NIC of libvirt's (`model/document/derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:

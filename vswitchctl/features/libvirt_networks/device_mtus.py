@@ -14,9 +14,9 @@ from vswitchctl.compiler.vm_nics import VmNic, running_nic_mtus
 from vswitchctl.drivers.netlink.link_mtu import set_mtus
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import is_ours
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import is_ours
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.worker import Worker

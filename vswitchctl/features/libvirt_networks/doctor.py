@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.features.libvirt_networks.compile import network_states, obsolete, own_networks
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.doctor import FindingView
 
 _finding = partial(FindingView, area="libvirt", level="warning")

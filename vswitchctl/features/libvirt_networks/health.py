@@ -13,8 +13,8 @@ from typing import Final
 from vswitchctl.diagnostics.health.observer import HostSnapshot
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache
 from vswitchctl.errors import Conflict
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import libvirt_names
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools, bare
 from vswitchctl.topology.members import effective

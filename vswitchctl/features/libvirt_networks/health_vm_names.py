@@ -11,8 +11,8 @@ from functools import partial
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.vm_references import VmReference, vm_references

@@ -10,8 +10,8 @@ from vswitchctl.compiler.vifs import names_other_network
 from vswitchctl.compiler.vm_nics import vm_nics
 from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.worker import Worker

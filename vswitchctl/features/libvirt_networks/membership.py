@@ -25,10 +25,10 @@ from vswitchctl.features.libvirt_networks.compile import (
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.intent import Intent
-from vswitchctl.model.members import JoiningNic, Member, OwnNetwork, RefusedClaim
-from vswitchctl.model.moves import Arrival
 from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.members import JoiningNic, Member, OwnNetwork, RefusedClaim
+from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.events import EventKind, NewEvent

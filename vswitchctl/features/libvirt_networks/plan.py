@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.features.libvirt_networks.compile import own_networks
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import OwnNetwork
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import OwnNetwork
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.views.common import ChangeView, PlanView
 

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 from typing import NamedTuple
 
 from vswitchctl.model.document.nat import EXHAUSTED_RULE, MAX_POOL, pool_range
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.time_scale import scaled

@@ -14,7 +14,7 @@ from vswitchctl.model.document.nat import (
     INSIDE_SOURCE_RULE,
     SOURCE_RULE,
 )
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie, rule_number, without_rule
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_DONE

@@ -21,8 +21,8 @@ from vswitchctl.features.nat.hosts import SharedRouter, host_to_copy, shared_rou
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.migration.outgoing import connection_table, request_connections
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.conntrack import Connection
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.loop import Loop

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.worker import RETRY_SECONDS, Worker

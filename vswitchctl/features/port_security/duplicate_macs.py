@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from typing import NamedTuple
 
-from vswitchctl.model.intent import Intent
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.topology.graph.paths import wires

@@ -20,8 +20,8 @@ from vswitchctl.compiler.wiring import HOST_END
 from vswitchctl.features.nat.outer_addresses import Placement, placements
 from vswitchctl.features.routing.moved_addresses import Address, Audience, Holder, holders, moved
 from vswitchctl.memo import same
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state.host_device import host_port_peer
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Uplink, link_name
 from vswitchctl.reconcile.loop import Loop

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.endpoints import mac_number, own_addresses
 from vswitchctl.compiler.wiring import HOST_END
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
 from vswitchctl.topology.queries.nat import outer_ranges, sharing_routers

@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 from typing import Any
 
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.model.views.objects import NatView, RouteView
 from vswitchctl.topology.addresses.ranges import Span

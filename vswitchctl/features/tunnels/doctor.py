@@ -13,8 +13,8 @@ from vswitchctl.features.tunnels.diagnosis import (
     diagnose_own_end,
 )
 from vswitchctl.model.document.placement import placement, tunnel_addresses, tunnel_ends
-from vswitchctl.model.intent import Intent, Stored
 from vswitchctl.model.state.host_facts import HostFacts
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted

@@ -24,8 +24,8 @@ from vswitchctl.features.tunnels.diagnosis import (
     diagnose_undeclared_underlay,
 )
 from vswitchctl.model.document.placement import is_switch
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause

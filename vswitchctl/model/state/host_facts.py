@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from vswitchctl.model.cluster import ClusterView
-from vswitchctl.model.intent import Intent
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import VifKey
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Device as HostDevice
 from vswitchctl.model.state.resources import Foreign, Owner
+from vswitchctl.model.views.database import ClusterView
 
 
 @dataclass(frozen=True, slots=True)

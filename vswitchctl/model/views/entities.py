@@ -8,7 +8,7 @@ from typing import Any
 from pydantic import Field
 
 from vswitchctl.model.document.nat import Forward
-from vswitchctl.model.intent import GenerationKind
+from vswitchctl.model.state.intent import GenerationKind
 from vswitchctl.model.topology import Qos, RouterRoute
 from vswitchctl.model.views.common import RequestBody, Status, View
 from vswitchctl.model.views.topology import TopologyDocument

@@ -7,8 +7,8 @@ from functools import cache
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.lease_time import lease_seconds
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
 from vswitchctl.model.views.plan import AddressChange
 from vswitchctl.topology.addresses.automatic import NetworkAddresses

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import DeclaredPlan
 from vswitchctl.planning.declared.addresses import address_changes

@@ -11,8 +11,8 @@ from vswitchctl.drivers.openflow import Limits, OpenFlowDriver
 from vswitchctl.drivers.openflow.listeners import RemoteTransports
 from vswitchctl.drivers.openflow.named_ports import NamedPorts
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.placement import RemoteSwitch
-from vswitchctl.model.endpoints import parse_server_address
 from vswitchctl.model.state.resources import OvsBridgeSpec
 from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.host_state import HostState

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Protocol
 
 from vswitchctl.memo import same
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
-from vswitchctl.model.intent import Intent, Stored
-from vswitchctl.model.plan import Change, Failure
+from vswitchctl.model.state.changes import Change, Failure
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, OvsBridgeSpec, Owner
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, Watcher

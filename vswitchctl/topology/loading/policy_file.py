@@ -6,7 +6,7 @@ from pathlib import Path as FilePath
 from typing import Any, Final, Literal
 
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.model.intent import PolicyChange
+from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.topology.document import in_order
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.yaml_source import read_yaml

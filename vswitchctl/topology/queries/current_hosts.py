@@ -15,8 +15,8 @@ import networkx as nx
 
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import layout_parts, placement
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.moves import Move
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import (
     SEPARATE,
     Bridge,

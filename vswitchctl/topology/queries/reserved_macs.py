@@ -3,7 +3,7 @@
 The compiler gives each of these addresses its own flows. An endpoint with the same address would receive
 packets that are meant for the gateway, the DHCP service or a next hop, or would cause duplicate flows.
 Validation and the admission of NICs that join by name both use this module. If you add a kind of MAC address
-to `model/derived_macs.py`, add it here as well.
+to `model/document/derived_macs.py`, add it here as well.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from functools import cached_property
 from ipaddress import ip_network
 from typing import NamedTuple
 
-from vswitchctl.model import derived_macs
+from vswitchctl.model.document import derived_macs
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.routing import RoutedSubnets, uplinks_of
 

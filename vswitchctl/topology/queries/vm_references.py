@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Peer
-from vswitchctl.model.members import Member, effective
+from vswitchctl.model.state.members import Member, effective
 from vswitchctl.model.topology import Interface, Node, Topology, Vm
 
 _NAME: Final = r"(?P<network>[^/]*)/(?P<domain>.*?)(?::(?P<mac>(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}))?"

@@ -16,7 +16,6 @@ from tests.support.samples.nat_pool import POOL
 from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses
 from vswitchctl.diagnostics.doctor.paths import needs_of
-from vswitchctl.model.cluster import ClusterView, MemberView
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.host_facts import (
     BridgeFact,
@@ -27,6 +26,7 @@ from vswitchctl.model.state.host_facts import (
 )
 from vswitchctl.model.state.resources import Device, Foreign, Owner
 from vswitchctl.model.topology import Topology
+from vswitchctl.model.views.database import ClusterView, MemberView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.settings import Settings
 from vswitchctl.topology.load import load_text

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from vswitchctl.diagnostics.doctor.machines import findings
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 
 MAC, OTHER = "52:54:00:aa:00:01", "52:54:00:aa:00:02"

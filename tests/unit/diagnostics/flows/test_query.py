@@ -23,7 +23,7 @@ from vswitchctl.diagnostics.flows.query import (
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.model.flow import CountedFlow
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowQuery

@@ -16,9 +16,9 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
 )
 from vswitchctl.drivers.vm_probe import frames
 from vswitchctl.features.libvirt_networks.health import judge_ranges, range_cause
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology import load_text

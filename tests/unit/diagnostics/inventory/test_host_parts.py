@@ -13,8 +13,8 @@ import pytest
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
-from vswitchctl.model.hosts import Question, Report, StoredHost
-from vswitchctl.model.intent import Intent, Stored, Unconfirmed
+from vswitchctl.model.state.hosts import Question, Report, StoredHost
+from vswitchctl.model.state.intent import Intent, Stored, Unconfirmed
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status

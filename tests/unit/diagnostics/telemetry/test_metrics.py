@@ -25,8 +25,8 @@ from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES, table
 from vswitchctl.diagnostics.telemetry.rates import FRESH, CounterReads
 from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import link_name
 from vswitchctl.pipeline.cookies import cookie

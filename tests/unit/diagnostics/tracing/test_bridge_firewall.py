@@ -8,7 +8,7 @@ import pytest
 
 from vswitchctl.diagnostics.tracing import bridge_firewall
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.trace import TraceView, Way
 

@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.diagnostics.tracing.walk import Crossing, Exit, Walk
 from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.model.document.nat import FLOATING_RULE, SOURCE_RULE
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner, PortKey
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Blockage, Health, HealthView

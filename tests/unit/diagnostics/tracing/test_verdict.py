@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Decision, Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.cookies import cookie

@@ -8,8 +8,8 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.entry import find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.model.intent import Stored
-from vswitchctl.model.members import Member
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology.members import with_members

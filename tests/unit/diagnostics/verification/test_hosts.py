@@ -13,8 +13,8 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.verification.hosts import Beyond, Switches
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.hosts import Question
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import BridgeView, Status
 from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands

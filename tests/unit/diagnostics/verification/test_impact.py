@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.impact_text import impact_lines
 from vswitchctl.diagnostics.verification.impact import impact, impact_view, with_impact
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import ChangeView, FlowCount, PlanView

@@ -26,7 +26,7 @@ from vswitchctl.intent.rows import to_part
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.flow import Flow, FlowTable, table_id
 from vswitchctl.model.flow import cookie as flow_cookie
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, Owner
 from vswitchctl.model.switch import AclSet, AddressTerm, Switch
 from vswitchctl.model.topology import Topology

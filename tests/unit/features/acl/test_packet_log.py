@@ -15,7 +15,7 @@ from tests.support.samples.acl_lan import lan
 from vswitchctl.diagnostics.telemetry.journal import KEPT_OF_ACLS
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.acl.packet_log import AclLog, line_text
-from vswitchctl.model.intent import Intent, Stored
+from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.ip import frame_words

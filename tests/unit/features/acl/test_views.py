@@ -9,7 +9,7 @@ import pytest
 from tests.support.samples.acl_lan import lan
 from vswitchctl.diagnostics.inventory.ports import acl_views, rule_words
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.cookies import cookie
 

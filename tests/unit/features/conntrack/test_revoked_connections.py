@@ -5,8 +5,8 @@ from __future__ import annotations
 from tests.support.samples.separate_acls import allow, lan
 from vswitchctl.features.conntrack.revoked_connections import revoked, tightened, zones_by_acls
 from vswitchctl.intent.allocation import allocate_zones
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.conntrack import FROM_PORT, Connection
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.conntrack_text import parse_connection
 

@@ -11,7 +11,7 @@ import pytest
 from tests.support.samples.separate_acls import allow, lan
 from vswitchctl.features.conntrack.zone_limits import LOOK_SECONDS, FairShare, shares
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.intent import PolicyChange, Stored
+from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.reconcile.passes import Delta, Doings, Pass
 
 USERSPACE, KERNEL = 3_000_000, 262_144

@@ -11,7 +11,7 @@ from tests.support.samples.dhcp_site import dhcp_site, routes
 from vswitchctl.errors import Conflict
 from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
 from vswitchctl.model.document.dhcp import Dhcp
-from vswitchctl.model.hosts import StoredHost
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.planning.declared.addresses import address_changes
 from vswitchctl.planning.older_hosts import refuse_new_keys

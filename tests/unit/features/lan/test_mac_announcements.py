@@ -10,7 +10,7 @@ from typing import Any
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import provisional
 from vswitchctl.features.lan.mac_announcements import Entry, LanEntries, LanEntryAnnouncer
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import PacketOut

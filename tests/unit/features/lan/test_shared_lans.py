@@ -8,8 +8,8 @@ from tests.support.samples.shared_lan import site
 from vswitchctl.errors import Conflict
 from vswitchctl.features.lan.plan import refuse_older_hosts, shared_lan_warnings
 from vswitchctl.intent.history import difference, document_of, form_of, patched
-from vswitchctl.model.hosts import StoredHost
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.topology import (
     dump_graphml,

@@ -13,7 +13,7 @@ from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.plan import refuse_uplink_queues
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.queue import QueuesSpec, rate_text
 from vswitchctl.model.state.resources import (
     DesiredState,

@@ -15,7 +15,7 @@ from vswitchctl.features.nat.health import RETRY_INTERVAL, NatJudge, NatUsage
 from vswitchctl.features.routing.health import judge_next_hops
 from vswitchctl.features.routing.next_hop_prober import address_of
 from vswitchctl.model.document.nat import EXHAUSTED_RULE
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, uplink_cause

@@ -11,7 +11,7 @@ from tests.support.samples.address_owners import MACHINES, topology
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.routing import announcements as announce
 from vswitchctl.features.routing.moved_addresses import Address, Audience, holders, moved
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Outcome, Pass
 

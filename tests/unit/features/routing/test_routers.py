@@ -15,7 +15,7 @@ from vswitchctl.compiler.switching import SwitchCompiler, numbered_ports
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import Namespace, Topology

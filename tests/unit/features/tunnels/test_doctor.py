@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from vswitchctl.diagnostics.doctor import findings
-from vswitchctl.model.intent import Stored
 from vswitchctl.model.state.host_facts import DatabaseFacts, Echo, HostFacts, KernelFacts, SwitchFacts
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.doctor import FindingView

@@ -10,7 +10,7 @@ import pytest
 from vswitchctl.compiler.compile import Compiler, provisional
 from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Device, Facts, Owner, RouteSpec
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.document.placement import is_switch, remote_switches
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.reconcile.loop import Loop
 

@@ -21,8 +21,8 @@ from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Group, Topology, link_name, split_end
 
 if TYPE_CHECKING:  # it imports this module
-    from vswitchctl.model.members import Member, RefusedClaim
-    from vswitchctl.model.moves import Move
+    from vswitchctl.model.state.members import Member, RefusedClaim
+    from vswitchctl.model.state.migrated_vms import Move
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 
-from vswitchctl.api.access import PREFIX
+from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.http.idempotency import ASKING, HEADER, LONGEST
-from vswitchctl.api.lists import NDJSON
+from vswitchctl.api.pagination import NDJSON
 from vswitchctl.api.problems import MEDIA_TYPE
 from vswitchctl.api.roles import Calls
-from vswitchctl.model.access import Role
+from vswitchctl.model.views.tokens import Role
 
 TAGS: Final = {
     "map": "The network map, which shows all topologies together.",

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 from anyio import CapacityLimiter
 from fastapi import Depends, Query, Request, Response
 
-from vswitchctl.api.access import HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.problems import operation_problem, problem_response

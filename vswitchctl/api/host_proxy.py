@@ -16,13 +16,13 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import StreamingResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from vswitchctl.api.access import in_thread
+from vswitchctl.api.dependencies import in_thread
 from vswitchctl.api.fan_out import SILENCE, Peers, waits
 from vswitchctl.api.problems import http_problem, problem_of, problem_response
 from vswitchctl.api.roles import Call
 from vswitchctl.errors import Forbidden, NotFound, VswitchctlError
-from vswitchctl.model.access import Caller, Role
-from vswitchctl.model.hosts import Question
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.views.tokens import Caller, Role
 
 HERE = "."
 

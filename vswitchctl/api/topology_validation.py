@@ -16,7 +16,7 @@ from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.features.acl.checks import concerned
 from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.memo import Latest
-from vswitchctl.model.intent import Stored
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.entities import AclCostView, DocumentFindingView, Draft, ValidationView
 from vswitchctl.model.views.topology import TopologyDocument

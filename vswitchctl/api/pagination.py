@@ -21,8 +21,8 @@ from urllib.parse import urlencode
 from fastapi import Depends, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from vswitchctl.api.access import FOR_TENANTS, InventoryDep, TenantDep
-from vswitchctl.api.access import in_thread as thread
+from vswitchctl.api.dependencies import FOR_TENANTS, InventoryDep, TenantDep
+from vswitchctl.api.dependencies import in_thread as thread
 from vswitchctl.api.fan_out import HEADER, Elsewhere, unreachable
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.cluster.api_errors import UNREACHABLE

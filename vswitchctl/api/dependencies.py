@@ -16,7 +16,7 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_scope import TenantScope
 from vswitchctl.diagnostics.inventory.ports import ObservedService
 from vswitchctl.errors import Forbidden, InternalError
-from vswitchctl.model.access import Caller
+from vswitchctl.model.views.tokens import Caller
 from vswitchctl.pki.tokens import TokenService
 
 PREFIX = "/api/v1"

@@ -18,7 +18,7 @@ from vswitchctl.cli.plan import VerboseOption
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.intent import PolicyChange
+    from vswitchctl.model.state.intent import PolicyChange
     from vswitchctl.model.views.common import PlanView
 
 Section = Literal["acls", "groups"]
@@ -128,7 +128,7 @@ def remove(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    from vswitchctl.model.intent import PolicyChange
+    from vswitchctl.model.state.intent import PolicyChange
 
     change = PolicyChange(_section(ctx), name, None)
     with context.client(ctx) as client:

@@ -12,8 +12,8 @@ from fastapi.exceptions import RequestValidationError
 from pydantic import ValidationError
 from pydantic_core import from_json, to_json
 
-from vswitchctl.api.access import HostDep, WaitingDep, in_thread
-from vswitchctl.api.check import known
+from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
+from vswitchctl.api.topology_validation import known
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology

@@ -9,11 +9,11 @@ from functools import partial
 from fastapi import Request
 from pydantic import BaseModel
 
-from vswitchctl.api.access import caller_of
+from vswitchctl.api.dependencies import caller_of
 from vswitchctl.api.fan_out import Peers, is_of_one, outcome, parsed, peers_of, question_of
 from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, split_text
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
-from vswitchctl.model.hosts import Question
+from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.views.common import PlanView
 
 JSON = {"content-type": "application/json"}
