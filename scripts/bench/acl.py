@@ -52,7 +52,8 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import FlowView, OperationState, OperationView
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.tokens import TokenView
 from vswitchctl.model.views.topology import TopologyDocument
 

@@ -41,7 +41,7 @@ from usage import resident_kb
 from vswitchctl.cli.common.client import Client
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 
 SECONDS = 600.0

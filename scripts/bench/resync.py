@@ -42,7 +42,8 @@ from tests.support.traffic.stream import End, Result, streaming
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 

@@ -44,7 +44,7 @@ from vswitchctl.intent.server import DATABASE
 from vswitchctl.lab.lab import API_SOCKET, LABS
 from vswitchctl.lab.machine import Machine
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 

@@ -32,7 +32,7 @@ from usage import cpu_seconds, kernel_seconds
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.settings import Settings
 

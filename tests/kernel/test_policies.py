@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.verification.probe_traffic import asks, probe_traffi
 from vswitchctl.diagnostics.verification.reachability import first_addresses
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.time_scale import scaled
 

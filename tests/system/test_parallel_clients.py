@@ -17,7 +17,7 @@ from tests.support.api.many_clients import Answer, ask_until
 from tests.support.paths import ROOT
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState
+from vswitchctl.model.views.operations import OperationState
 from vswitchctl.model.views.topology import TopologyDocument
 
 PORTS = 4200

@@ -19,7 +19,7 @@ from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import BridgeView, PortView
+from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.pipeline.tables import NEXT_HOP_LEARNED
 
 TOPOLOGY = """

@@ -15,16 +15,37 @@ from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router, RouterRoute, Topology
-from vswitchctl.model.views import common as views
 from vswitchctl.model.views import connections, trace, verify, vms
 from vswitchctl.model.views import entities as nouns
 from vswitchctl.model.views import topology as topology_views
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
+from vswitchctl.model.views.common import Problem, Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import EventKind, EventView, HostEventView
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.model.views.inventory import (
+    BridgeView,
+    EntityStatus,
+    HostView,
+    LinkView,
+    PartView,
+    PortView,
+    TenantView,
+    TopologyView,
+)
 from vswitchctl.model.views.map import MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView
-from vswitchctl.model.views.plan import DeclaredChange, DeclaredPlan, FieldChange, TrafficChange
+from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.plan import (
+    ChangeView,
+    DeclaredChange,
+    DeclaredPlan,
+    FieldChange,
+    FlowCount,
+    PlanView,
+    TrafficChange,
+)
 from vswitchctl.model.views.status import StatusView
 from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role, TokenView
 from vswitchctl.model.views.top import TopView
@@ -82,13 +103,13 @@ NO_CARRIER: Final = HealthView(
     ports=("eno1",), cause="uplink:hv1:web/nodes/wan", blocks=(Blockage(bridge="br-web", port="eno1"),),
 )  # fmt: skip
 
-CHANGE: Final = views.ChangeView(
+CHANGE: Final = ChangeView(
     action="add", kind="namespace", name="web1", entity="nodes/web1", reason="declared, not there",
     source="web.yaml:7",
 )  # fmt: skip
 
-VIEW: Final = views.TopologyView(
-    name=NAME, generation=7, applied=7, status=views.Status.IN_SYNC, nodes=3, networks=1, links=2
+VIEW: Final = TopologyView(
+    name=NAME, generation=7, applied=7, status=Status.IN_SYNC, nodes=3, networks=1, links=2
 )
 
 HOP: Final = trace.Hop(
@@ -124,29 +145,29 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         view=VIEW,
         document=DOCUMENT,
         tags={"red-web": 1},
-        entities=(views.EntityStatus(entity="nodes/web1", status=views.Status.IN_SYNC, source="web.yaml:7"),),
+        entities=(EntityStatus(entity="nodes/web1", status=Status.IN_SYNC, source="web.yaml:7"),),
     ),
     NetworkMap(
         host="hv1",
         nodes=(
-            MapNode(topology=NAME, name="br-web", kind="bridge", host="hv1", status=views.Status.IN_SYNC),
+            MapNode(topology=NAME, name="br-web", kind="bridge", host="hv1", status=Status.IN_SYNC),
             MapNode(
                 topology=NAME, name="web1", kind="namespace", host="hv1", tenant="red", networks=("red-web",),
                 addresses=("10.1.0.11",), macs=("02:f7:6b:a0:cd:0e",), acls=("web",),
-                interfaces=("web1:eth0",), status=views.Status.IN_SYNC, source="web.yaml:7",
+                interfaces=("web1:eth0",), status=Status.IN_SYNC, source="web.yaml:7",
             ),
         ),
         links=(
             MapLink(
-                topology=NAME, name="br-web--web1:eth0", a="web1", b="br-web", status=views.Status.IN_SYNC
+                topology=NAME, name="br-web--web1:eth0", a="web1", b="br-web", status=Status.IN_SYNC
             ),
         ),
     ),
     nouns.TopologyText(text="name: web\ntenants: {red: {}}\n", file="web.yaml"),
     nouns.ReadTopology(document=None, findings=(FAILED,)),
-    views.PlanView(
+    PlanView(
         topology=NAME, generation=6, changes=(CHANGE,),
-        flows=(views.FlowCount(bridge="br-web", add=24, change=2),),
+        flows=(FlowCount(bridge="br-web", add=24, change=2),),
         declared=DeclaredPlan(
             changes=(
                 DeclaredChange(
@@ -162,8 +183,8 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
             ),
         ),
     ),
-    views.OperationView(
-        id="3f0c9a51d2b7", topology=NAME, kind="apply", generation=7, state=views.OperationState.DONE, done=5,
+    OperationView(
+        id="3f0c9a51d2b7", topology=NAME, kind="apply", generation=7, state=OperationState.DONE, done=5,
         total=5, step="done", seconds=0.21,
     ),
     nouns.ValidationView(
@@ -176,7 +197,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     nouns.NetworkView(
         topology=NAME, name="red-web", entity="networks/red-web", source="web.yaml:4", tenant="red", tag=1,
         subnets=("10.1.0.0/24",), gateway=("10.1.0.1",), mtu=1500, endpoints=2, routers=("red",),
-        status=views.Status.IN_SYNC,
+        status=Status.IN_SYNC,
     ),
     nouns.QosView(
         topology=NAME, name="gold", entity="qos/gold", source="web.yaml:15", profile=DOCUMENT.qos["gold"],
@@ -189,52 +210,52 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     nouns.RouterView(
         topology=NAME, name="red", entity="routers/red", source="web.yaml:21", tenant="red",
         networks=("red-web",), gateways=("10.1.0.1",),
-        routes=(RouterRoute(to="default", via="10.1.0.254"),), status=views.Status.IN_SYNC,
+        routes=(RouterRoute(to="default", via="10.1.0.254"),), status=Status.IN_SYNC,
     ),
     *OBJECT_EXAMPLES,
-    views.PartView(
-        host="hv1", topology=NAME, generation=0, status=views.Status.PENDING,
+    PartView(
+        host="hv1", topology=NAME, generation=0, status=Status.PENDING,
         reason="nodes/wan: could not open network device eth9 (No such device)",
         entities=(
-            views.EntityStatus(
-                entity="nodes/wan", status=views.Status.PENDING,
+            EntityStatus(
+                entity="nodes/wan", status=Status.PENDING,
                 reason="could not open network device eth9 (No such device)",
             ),
         ),
     ),
-    views.HostView(
-        name="hv1", status=views.Status.IN_SYNC, labels={"rack": "a"}, datapath="netdev", ovs_version="3.1.0",
+    HostView(
+        name="hv1", status=Status.IN_SYNC, labels={"rack": "a"}, datapath="netdev", ovs_version="3.1.0",
         topologies=1, flows=96, last_sync_seconds=0.02,
     ),
-    views.BridgeView(
+    BridgeView(
         name="br-web", kind="bridge", topology=NAME, datapath="netdev", ports=2, flows=96,
-        status=views.Status.IN_SYNC,
+        status=Status.IN_SYNC,
     ),
-    views.PortView(
+    PortView(
         bridge="br-web", name="web1eth0-6a1f03", ofport=1, type="system", topology=NAME,
-        entity="links/br-web--web1:eth0", status=views.Status.IN_SYNC,
+        entity="links/br-web--web1:eth0", status=Status.IN_SYNC,
     ),
-    views.LinkView(
+    LinkView(
         topology=NAME, name="br-web--web1:eth0", a="web1:eth0", b="br-web", kind="veth", cost=1,
-        devices="web1eth0-6a1f03", status=views.Status.IN_SYNC,
+        devices="web1eth0-6a1f03", status=Status.IN_SYNC,
     ),
-    views.TenantView(
+    TenantView(
         topology=NAME, name="red", networks=("red-web",), namespaces=("web1", "client"), endpoints=2,
-        status=views.Status.IN_SYNC,
+        status=Status.IN_SYNC,
     ),
-    views.FlowView(
+    FlowView(
         bridge="br-web", table="acl_to", table_id=100, priority=1000, match="tcp,tp_dst=443",
         actions="goto_table:105", words=(
 "TCP over IPv4, to port 443 → then commit_to"
 ), cookie="0x7640c1f2a3b40001",
         entity="web/acls/web", rule=1, source="web.yaml:19", packets=12, bytes=888, age=60.5,
     ),
-    views.AclRuleView(
+    AclRuleView(
         topology=NAME, acl="web", number=1, direction="in", action="allow",
         words="tcp 443, 8000-8100 from group clients", description="Allow clients to reach the web server",
         packets=12, bytes=888, source="web.yaml:19",
     ),
-    views.AclLogLine(
+    AclLogLine(
         number=1, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), topology=NAME, acl="web", rule=2,
         verdict="reject", direction="in", interface="web1:eth0", bridge="br-web",
         packet="tcp 10.1.0.21:40000 > 10.1.0.11:25",
@@ -342,7 +363,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     NewToken(role=Role.VIEWER, name="grafana"),
     TokenView(**TOKEN),
     CreatedToken(**TOKEN, secret="vsc_3f0c9a7d21be_..."),  # noqa: S106  # not a real secret
-    views.Problem(
+    Problem(
         type="urn:vswitchctl:problem:invalid-topology", title="invalid topology", status=422,
         detail="the topology was not applied, because the document has 1 error",
         findings=(FAILED.model_dump(mode="json"),),

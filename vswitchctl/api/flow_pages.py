@@ -17,8 +17,8 @@ from vswitchctl.api.pagination import PAGE_MAX, decoded, encoded, strange
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.model.state.hosts import Question
-from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery, FlowSort
+from vswitchctl.model.views.flows import FlowView
 
 RANKS: dict[FlowSort, Callable[[FlowView], float]] = {
     "packets": lambda view: -view.packets,

@@ -14,7 +14,7 @@ from vswitchctl.api.fan_out import Peers, is_of_one, outcome, parsed, peers_of, 
 from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, split_text
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
 from vswitchctl.model.state.hosts import Question
-from vswitchctl.model.views.common import PlanView
+from vswitchctl.model.views.plan import PlanView
 
 JSON = {"content-type": "application/json"}
 

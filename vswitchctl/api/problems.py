@@ -23,7 +23,8 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
-from vswitchctl.model.views.common import OperationView, Problem
+from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.tokens import Caller
 from vswitchctl.plurals import counted
 

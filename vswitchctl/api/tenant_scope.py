@@ -24,10 +24,13 @@ from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.model.views.common import AclLogLine, FlowView, TenantView, TopologyView, View
+from vswitchctl.model.views.acls import AclLogLine
+from vswitchctl.model.views.common import View
 from vswitchctl.model.views.connections import ConnectionQuery, MacQuery
 from vswitchctl.model.views.entities import RouterView
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.inventory import TenantView, TopologyView
 from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.model.views.topology import TopologyDetail
 from vswitchctl.model.views.trace import FaultView, TraceRequest, TraceView, Way

@@ -14,8 +14,8 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.problems import operation_problem, problem_response
 from vswitchctl.api.routes.operations import wait_for_end
-from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
+from vswitchctl.model.views.operations import OperationState, OperationView
 
 BEGUN: Final = "vswitchctl.begun"
 """Key of an ASGI scope: a callback that gets the operation as soon as there is one."""

@@ -16,7 +16,7 @@ from vswitchctl.errors import NotFound, RetryableError, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.views.common import AclLogLine, AclRuleView
+    from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
 COLUMNS = ("ACL", "RULE", "DIRECTION", "ACTION", "MATCH", "PACKETS", "BYTES", "DESCRIPTION", "SOURCE")
 

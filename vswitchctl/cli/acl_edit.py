@@ -19,7 +19,7 @@ from vswitchctl.cli.plan import VerboseOption
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
     from vswitchctl.model.state.intent import PolicyChange
-    from vswitchctl.model.views.common import PlanView
+    from vswitchctl.model.views.plan import PlanView
 
 Section = Literal["acls", "groups"]
 

@@ -21,7 +21,8 @@ from vswitchctl.time_scale import scaled
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.views.common import OperationView, PlanView
+    from vswitchctl.model.views.operations import OperationView
+    from vswitchctl.model.views.plan import PlanView
 
 TIMEOUT = scaled(300.0)
 """Seconds: far above an apply of 1,000 namespaces, short enough for a script that waits for nothing."""

@@ -17,8 +17,9 @@ from vswitchctl.errors import NotFound
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.views.common import OperationView, TopologyView
     from vswitchctl.model.views.entities import GenerationView
+    from vswitchctl.model.views.inventory import TopologyView
+    from vswitchctl.model.views.operations import OperationView
 
 
 def register(app: typer.Typer) -> None:

@@ -27,7 +27,7 @@ from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.views.common import FlowView
+    from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000
 """The maximum number of omitted flows that are counted, so that `--limit` stays fast on a large switch."""
@@ -172,7 +172,7 @@ def flows(
 
     The list shows the counters of each flow, and the line of the topology file that the flow comes from.
     """
-    from vswitchctl.model.views.common import FlowView
+    from vswitchctl.model.views.flows import FlowView
 
     query = {
         "bridge": bridge, "table": table, "topology": topology, "tenant": tenant,

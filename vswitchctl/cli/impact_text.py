@@ -9,7 +9,7 @@ from vswitchctl.cli.plan_text import first_lines
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.model.views.common import ImpactLine, ImpactView
+    from vswitchctl.model.views.plan import ImpactLine, ImpactView
 
 
 def impact_lines(view: ImpactView) -> Iterator[str]:

@@ -109,7 +109,7 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
     """Apply by the first host's daemon, which waits for all. Raises ApplyError."""
     from vswitchctl.cli.common.client import Client
     from vswitchctl.lab.lab import API_SOCKET
-    from vswitchctl.model.views.common import OperationState
+    from vswitchctl.model.views.operations import OperationState
 
     first = lab.plan.hosts[0]
     report(first.name, "apply")

@@ -17,7 +17,7 @@ from vswitchctl.cli.plan import CHANGES, VerboseOption, show_plan
 
 if TYPE_CHECKING:
     from vswitchctl.model.document.node_change import NodeDocument
-    from vswitchctl.model.views.common import PlanView
+    from vswitchctl.model.views.plan import PlanView
 
 TopologyArgument = Annotated[
     str,

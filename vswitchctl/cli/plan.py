@@ -29,8 +29,7 @@ from vswitchctl.plurals import counted
 if TYPE_CHECKING:
     from rich.console import Console
 
-    from vswitchctl.model.views.common import ChangeView, FlowCount, PlanView
-    from vswitchctl.model.views.plan import DeclaredPlan
+    from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
 
 CHANGES = 2
 """Exit code of a plan with changes, as `terraform plan -detailed-exitcode` has it."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from vswitchctl.model.views.common import PlanView
+    from vswitchctl.model.views.plan import PlanView
 
 _VALIDATION_WARNING: Final = re.compile(r"(?:[^: ]+: )?topology: warning: (?P<text>.*)", re.DOTALL)
 """Matches a validation warning from a host. The warning may begin with the host's name.

@@ -22,7 +22,7 @@ from vswitchctl.model.state.domains import Domain
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Namespace, Topology, Vm
-from vswitchctl.model.views.common import HostView
+from vswitchctl.model.views.inventory import HostView
 from vswitchctl.model.views.vms import (
     EvacuationProgress,
     EvacuationRequest,

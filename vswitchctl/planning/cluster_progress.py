@@ -18,7 +18,7 @@ from typing import Literal
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.views.common import HostProgress, OperationState, OperationView
+from vswitchctl.model.views.operations import HostProgress, OperationState, OperationView
 from vswitchctl.planning.progress import FINISHED, KEPT, Operations
 
 Reports = Mapping[str, Report]

@@ -25,7 +25,7 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import PlanView
+from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import desired_with, own_part

@@ -23,8 +23,8 @@ from typing import Literal
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.api_requests import ACTING
-from vswitchctl.model.views.common import OperationState, OperationView
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher

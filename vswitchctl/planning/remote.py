@@ -14,7 +14,7 @@ from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
 from vswitchctl.model.meter import limits_packet_ins
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs
-from vswitchctl.model.views.common import PlanView
+from vswitchctl.model.views.plan import PlanView
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.refuse import refuse_conflicts
 from vswitchctl.planning.view import machine_view

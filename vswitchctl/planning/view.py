@@ -11,7 +11,7 @@ from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs
-from vswitchctl.model.views.common import FlowCount, PlanView
+from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.planning.vm_protection import limits_left_off
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Delta, diff

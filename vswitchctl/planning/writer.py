@@ -13,9 +13,9 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange, Stored, Unconfirmed
-from vswitchctl.model.views.common import OperationView
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_node_keys, require_vm_references

@@ -1,6 +1,6 @@
 """Members of networks as nodes of their topology, like declared ones. Pure.
 
-A NIC is a member by naming the network in its domain's XML: see `model/state/members.py`. What the file declares
+A NIC is a member by naming the network in its domain's XML: see `state/members.py`. What the file declares
 takes precedence, and a NIC that collides with it is refused.
 """
 

@@ -28,22 +28,9 @@ from vswitchctl.model.state.intent import Generation, GenerationKind, Intent, Po
 from vswitchctl.model.state.intent import Stored as StoredIntent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, Group, LinuxBridge, Topology, link_name
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.api_requests import ACTING
-from vswitchctl.model.views.common import (
-    AclLogLine,
-    AclRuleView,
-    BridgeView,
-    ChangeView,
-    FlowCount,
-    FlowView,
-    HostView,
-    ImpactView,
-    OperationState,
-    OperationView,
-    PlanView,
-    PortView,
-    Status,
-)
+from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.connections import (
     ConnectionQuery,
     ConnectionView,
@@ -55,8 +42,12 @@ from vswitchctl.model.views.connections import (
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
 from vswitchctl.model.views.migrations import MigrationView
+from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.plan import ChangeView, FlowCount, ImpactView, PlanView
 from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import (

@@ -10,8 +10,9 @@ from typing import Any
 
 from tests.support.api.memory_service import MemoryService
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import AclLogLine, AclRuleView, FlowView
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.connections import ConnectionView, EndsView, MacView, MeterView
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.topology import TopologyDocument

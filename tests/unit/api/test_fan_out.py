@@ -29,7 +29,8 @@ from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.rows import to_part, to_stored
 from vswitchctl.model.state.hosts import Question, StoredHost
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import AclRuleView, FlowView
+from vswitchctl.model.views.acls import AclRuleView
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pki.reloading import OfFiles
 from vswitchctl.pki.tokens import TokenService

@@ -23,8 +23,10 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
-from vswitchctl.model.views.common import AclLogLine, AclRuleView, FlowView, OperationView
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDetail
 
 

@@ -15,7 +15,10 @@ from hypothesis import strategies as st
 from tests.support.api.served_api import DEADLINE, Served, document, served_api, topology
 from tests.support.api.shared_host import fill
 from vswitchctl.api.pagination import Page, page_of
-from vswitchctl.model.views.common import AclRuleView, FlowView, PortView, Status
+from vswitchctl.model.views.acls import AclRuleView
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.inventory import PortView
 
 
 @pytest.fixture(scope="module")

@@ -14,9 +14,10 @@ from hypothesis import HealthCheck, Phase, given, settings
 from tests.support.api.schema_calls import Asker, Made, operations
 from tests.support.api.served_api import Served, new_app, served_api
 from vswitchctl.api.examples import EXAMPLES, NAME
-from vswitchctl.model.views.common import AclLogLine, AclRuleView, FlowView
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.connections import ConnectionView, MacView, MeterView, QueueView
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.top import TopView
 from vswitchctl.model.views.trace import DroppedPacket, TraceView

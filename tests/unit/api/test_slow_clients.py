@@ -17,7 +17,7 @@ from tests.support.api.served_api import DEADLINE, document, http_client, new_ap
 from tests.support.api.served_tls import ServedTls, served_tls
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.api.http.server import ApiServer
-from vswitchctl.model.views.common import FlowView
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.tokens import Role
 
 SHORT = ApiLimits(head=0.3, body=0.3, write=0.3)

@@ -23,8 +23,9 @@ from vswitchctl.api.tenant_scope import Scopes, TenantScope
 from vswitchctl.errors import Forbidden, NotFound
 from vswitchctl.model.state.hosts import FOR_TENANT
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import BridgeView, PortView, Status
+from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.model.views.tokens import tenant_name
 from vswitchctl.model.views.trace import FaultView, TraceView
 from vswitchctl.topology.queries.tenants import own

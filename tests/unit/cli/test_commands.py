@@ -22,20 +22,19 @@ from vswitchctl import __version__
 from vswitchctl.cli.commands import FILES, commands_of
 from vswitchctl.cli.main import app
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import (
-    AclLogLine,
-    AclRuleView,
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.inventory import (
     BridgeView,
-    FlowView,
     HostView,
     LinkView,
-    OperationView,
-    PlanView,
     PortView,
     TenantView,
     TopologyView,
-    View,
 )
+from vswitchctl.model.views.operations import OperationView
+from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 
 LISTS: dict[str, type[View]] = {

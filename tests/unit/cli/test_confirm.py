@@ -16,7 +16,8 @@ from tests.support.api.served_api import Served
 from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.confirm import ask_to_confirm
 from vswitchctl.errors import NotFound
-from vswitchctl.model.views.common import OperationState, OperationView, TopologyView
+from vswitchctl.model.views.inventory import TopologyView
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.topology import TopologyDetail
 
 

@@ -12,7 +12,8 @@ import yaml
 from tests.support.api.command_line import CommandLine, plain
 from tests.support.api.served_api import Served, topology
 from vswitchctl.cli.apply import finish
-from vswitchctl.model.views.common import ChangeView, HostProgress, OperationState, OperationView, PlanView
+from vswitchctl.model.views.operations import HostProgress, OperationState, OperationView
+from vswitchctl.model.views.plan import ChangeView, PlanView
 
 
 @pytest.fixture

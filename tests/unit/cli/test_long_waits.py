@@ -15,8 +15,8 @@ from tests.support.api.served_api import Served, document
 from vswitchctl.cli.common import client as client_module
 from vswitchctl.cli.common.client import Client
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 
 DOCUMENT = TopologyDocument.model_validate(document())

@@ -26,7 +26,8 @@ from vswitchctl.cli.common.output import console
 from vswitchctl.cli.common.plain_client import Answer, PlainClient, YamlFile
 from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
-from vswitchctl.model.views.common import FlowCount, OperationView, PlanView
+from vswitchctl.model.views.operations import OperationView
+from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.settings import Settings
 
 TYPED = {"VSWITCHCTL_LOG_LEVEL": "INFO"}

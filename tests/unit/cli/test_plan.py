@@ -15,8 +15,7 @@ from tests.support.samples.changed_shop import SHOP, edited, stored
 from vswitchctl.cli.common.plain_client import Answer
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import ChangeView, FlowCount, PlanView
-from vswitchctl.model.views.plan import DeclaredPlan
+from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.topology.validate import validate_submitted

@@ -11,9 +11,9 @@ from vswitchctl.diagnostics.health import monitor
 from vswitchctl.diagnostics.health.observer import HostSnapshot, Observer
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
-from vswitchctl.model.views.common import PartView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.inventory import PartView
 from vswitchctl.reconcile.passes import Pass
 
 

@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import Implied
 from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.views.common import ImpactView
+from vswitchctl.model.views.plan import ImpactView
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.model.views.verify import (
     CounterexampleView,

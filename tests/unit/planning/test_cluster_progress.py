@@ -10,7 +10,7 @@ from tests.support.samples.passes import Passes, outcome
 from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import Everywhere, Reports
 from vswitchctl.planning.progress import Operations
 

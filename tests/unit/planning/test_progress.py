@@ -16,8 +16,8 @@ from tests.support.samples.passes import Passes, outcome
 from vswitchctl.api.routes.operations import wait_for_end
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import NotFound
-from vswitchctl.model.views.common import OperationState, OperationView
 from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.progress import KEPT, Operations
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep

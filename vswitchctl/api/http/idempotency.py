@@ -26,8 +26,9 @@ from vswitchctl.api.http.conditional import Condition
 from vswitchctl.api.problems import URN, http_problem, problem_response
 from vswitchctl.api.write_replies import BEGUN, Write
 from vswitchctl.errors import NotFound
-from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.views.common import OperationView, Problem
+from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
+from vswitchctl.model.views.common import Problem
+from vswitchctl.model.views.operations import OperationView
 
 HEADER: Final = "Idempotency-Key"
 """draft-ietf-httpapi-idempotency-key-header."""

@@ -9,7 +9,7 @@ from fastapi import Query
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
-from vswitchctl.model.views.common import AclLogLine, AclRuleView
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
 LONGEST_WAIT = 5.0
 """Timeout of long polling in seconds. Also how long a waiting thread outlives its caller."""

@@ -18,8 +18,8 @@ from vswitchctl.api.pagination import LINK, PAGE_MAX, array, chunks, next_link, 
 from vswitchctl.api.roles import access
 from vswitchctl.cluster.api_errors import UNREACHABLE
 from vswitchctl.errors import UserError
-from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.topology.nearest import one_of
 
 router = noun_router("flows", "/flows")

@@ -25,9 +25,10 @@ from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import Question, StoredHost
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.views.common import PartView, View
+from vswitchctl.model.views.common import View
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import Health, HealthView, PartKind
+from vswitchctl.model.views.inventory import PartView
 from vswitchctl.model.views.status import StatusView
 from vswitchctl.time_scale import scaled
 

@@ -11,8 +11,8 @@ from vswitchctl.api.http.conditional import GENERATION_MAX, TAGGED, IfNoneMatch,
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.topology_validation import check, known
 from vswitchctl.api.write_replies import ACCEPTED, CreateDep
-from vswitchctl.model.views.common import OperationView
 from vswitchctl.model.views.entities import GenerationView
+from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 
 router = noun_router("history", "/topologies")

@@ -20,7 +20,8 @@ from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import followers
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.views.common import HostView, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import HostView
 
 router = noun_router("hosts", "/hosts")
 

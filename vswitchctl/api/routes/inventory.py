@@ -15,9 +15,9 @@ from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router
-from vswitchctl.model.views.common import BridgeView, LinkView, PortView, TenantView
 from vswitchctl.model.views.connections import MacKind, MacQuery, MacView, MeterView, QueueView
 from vswitchctl.model.views.entities import GroupView, NetworkView, QosView, RouterView
+from vswitchctl.model.views.inventory import BridgeView, LinkView, PortView, TenantView
 from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.topology.nearest import one_of
 

@@ -21,7 +21,8 @@ from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.node_change import NodeDocument, node_document
 from vswitchctl.model.topology import EndpointNode, Name
-from vswitchctl.model.views.common import OperationView, PlanView
+from vswitchctl.model.views.operations import OperationView
+from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.planning.single_node import planned_document
 from vswitchctl.topology.nearest import one_of

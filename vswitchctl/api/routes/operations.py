@@ -17,7 +17,7 @@ from fastapi.responses import StreamingResponse
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.model.views.common import OperationState, OperationView
+from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import Everywhere
 
 HEARTBEAT = 5.0

@@ -15,7 +15,7 @@ from vswitchctl.errors import Outdated, UserError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Group, Name
-from vswitchctl.model.views.common import OperationView
+from vswitchctl.model.views.operations import OperationView
 
 router = noun_router("acls", "/topologies/{topology}")
 

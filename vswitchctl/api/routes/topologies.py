@@ -17,8 +17,10 @@ from vswitchctl.api.topology_parsing import DOCUMENT, DocumentDep
 from vswitchctl.api.topology_validation import check_on_host, validation
 from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep
 from vswitchctl.errors import UserError
-from vswitchctl.model.views.common import OperationView, PartView, PlanView, TopologyView
 from vswitchctl.model.views.entities import Draft, ValidationView
+from vswitchctl.model.views.inventory import PartView, TopologyView
+from vswitchctl.model.views.operations import OperationView
+from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDetail
 

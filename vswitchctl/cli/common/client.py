@@ -17,16 +17,11 @@ from vswitchctl.cli.common.plain_client import YamlFile
 from vswitchctl.cli.common.transport import Transport
 from vswitchctl.cluster.api_errors import error_of
 from vswitchctl.errors import ApplyError, NotFound, RetryableError, UserError
-from vswitchctl.model.api_limits import MAX_WRITE_WAIT
-from vswitchctl.model.views.common import (
-    AclLogLine,
-    AclRuleView,
-    HostView,
-    OperationState,
-    OperationView,
-    PlanView,
-    TopologyView,
-)
+from vswitchctl.model.views.acls import AclLogLine, AclRuleView
+from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
+from vswitchctl.model.views.inventory import HostView, TopologyView
+from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.model.views.plan import PlanView
 
 if TYPE_CHECKING:
     from vswitchctl.model.document.node_change import NodeDocument

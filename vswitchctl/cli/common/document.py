@@ -13,7 +13,7 @@ from vswitchctl.errors import Unreachable, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
-    from vswitchctl.model.views.common import PlanView
+    from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.topology import TopologyDocument
     from vswitchctl.topology.document import Document
 

@@ -91,7 +91,7 @@ class PlainClient:
         found = _answer(content, PLAN)
         if found is not None:
             return found
-        from vswitchctl.model.views.common import PlanView
+        from vswitchctl.model.views.plan import PlanView
 
         return self._typed.parsed(content, PlanView)
 
@@ -143,7 +143,8 @@ class PlainClient:
         if found is not None:
             return found
         from vswitchctl.cluster.api_errors import error_in
-        from vswitchctl.model.views.common import OperationView, Problem
+        from vswitchctl.model.views.common import Problem
+        from vswitchctl.model.views.operations import OperationView
 
         if _answer(content, {"status", "type"}) is not None:  # it ends a stream
             raise error_in(self._typed.parsed(content, Problem))

@@ -63,7 +63,7 @@ def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
 
 def applied_names(client: Client) -> list[str]:
     """Return the names of the applied topologies. The request does not wait for other hosts."""
-    from vswitchctl.model.views.common import TopologyView
+    from vswitchctl.model.views.inventory import TopologyView
 
     return [view.name for view in client.list("/topologies", TopologyView, host=".")]
 

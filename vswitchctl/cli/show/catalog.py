@@ -26,11 +26,11 @@ def _list(path: str, view: str) -> Reader:
 def _read_topologies(site: Site) -> Sequence[Any]:
     if site.topology is not None:
         return [site.client.topology(site.topology).view]
-    return site.read("/topologies", "views.common.TopologyView")
+    return site.read("/topologies", "views.inventory.TopologyView")
 
 
 def _read_hosts(site: Site) -> Sequence[Any]:
-    hosts = site.read("/hosts", "views.common.HostView")
+    hosts = site.read("/hosts", "views.inventory.HostView")
     if site.topology is None:
         return hosts
     names = {node.host for node in CATALOG["nodes"].read(site)}
@@ -142,7 +142,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "tenants": Noun(
         "tenant",
-        _list("/tenants", "views.common.TenantView"),
+        _list("/tenants", "views.inventory.TenantView"),
         ("name", "status", "topology", "endpoints", "networks", "namespaces"),
         related=dict.fromkeys(
             ("networks", "routers", "nodes"), lambda tenant, other: other.tenant == tenant.name
@@ -258,7 +258,7 @@ CATALOG: Final[dict[str, Noun]] = {
             "portgroups": lambda acl, group: acl.name in group.policy.acls,
         },
     ),
-    "rules": Noun("rule", _list("/acls", "views.common.AclRuleView"), print_list=print_rules),
+    "rules": Noun("rule", _list("/acls", "views.acls.AclRuleView"), print_list=print_rules),
     "groups": Noun(
         "group",
         _list("/groups", "views.entities.GroupView"),
@@ -342,7 +342,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "bridges": Noun(
         "bridge",
-        _list("/bridges", "views.common.BridgeView"),
+        _list("/bridges", "views.inventory.BridgeView"),
         ("name", "status", "health", "topology", "kind", "datapath", "ports", "flows"),
         cells={
             "flows": lambda bridge: (
@@ -353,7 +353,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "ports": Noun(
         "port",
-        _list("/ports", "views.common.PortView"),
+        _list("/ports", "views.inventory.PortView"),
         ("bridge", "port", "no", "status", "health", "type", "members", "topology", "entity"),
         optional=("members",),
         cells={
@@ -365,7 +365,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "links": Noun(
         "link",
-        _list("/links", "views.common.LinkView"),
+        _list("/links", "views.inventory.LinkView"),
         ("a", "b", "status", "health", "kind", "cost", "topology", "devices"),
         names=lambda link: (link.name, f"{link.a}--{link.b}", f"{link.b}--{link.a}", link.a, link.b),
     ),

@@ -13,7 +13,7 @@ from vswitchctl.cli.common.output import status_text
 if TYPE_CHECKING:
     from rich.text import Text
 
-    from vswitchctl.model.views.common import TopologyView
+    from vswitchctl.model.views.inventory import TopologyView
     from vswitchctl.model.views.objects import NatView
 
 MAX_EXACT_COUNT: Final = 2**32

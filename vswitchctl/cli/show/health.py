@@ -7,15 +7,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from vswitchctl.model.views.common import (
-    BridgeView,
-    HostView,
-    LinkView,
-    PortView,
-    Status,
-    TopologyView,
-)
+from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.health import Health, HealthView, worst_health
+from vswitchctl.model.views.inventory import BridgeView, HostView, LinkView, PortView, TopologyView
 
 _Key = tuple[str, ...]
 

@@ -8,8 +8,8 @@ from statistics import median_low
 from typing import Final
 
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
-from vswitchctl.model.views.common import HostView
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.inventory import HostView
 
 CLOCK_SECONDS: Final = 5.0
 """Clocks that are synchronised differ by milliseconds; answers take their time on a busy host."""

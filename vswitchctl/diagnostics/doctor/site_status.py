@@ -8,9 +8,10 @@ from typing import Final
 
 from vswitchctl.diagnostics.health.problems import count_parts, group_faults
 from vswitchctl.drivers.dnsmasq.instance import process_name
-from vswitchctl.model.views.common import PartView, Status
+from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import Health, HealthView
+from vswitchctl.model.views.inventory import PartView
 from vswitchctl.model.views.status import ProblemView, StatusView
 
 SEVERITIES: Final = ("down", "degraded", "unknown")

@@ -21,8 +21,8 @@ from vswitchctl.diagnostics.flows.query import (
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import same
 from vswitchctl.model.flow import CountedFlow, FlowKey
-from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Pass
 

@@ -17,8 +17,8 @@ from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
 from vswitchctl.model.flow import CountedFlow, Flow, FlowKey, FlowTable, FlowValue, cookie
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.actions import load
 from vswitchctl.pipeline.decode import describe

@@ -38,8 +38,8 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
-from vswitchctl.model.views.common import LinkView, PartView, TenantView, TopologyView
 from vswitchctl.model.views.entities import GenerationView, GroupView, NetworkView, QosView, RouterView
+from vswitchctl.model.views.inventory import LinkView, PartView, TenantView, TopologyView
 from vswitchctl.model.views.objects import (
     AclView,
     AddressView,

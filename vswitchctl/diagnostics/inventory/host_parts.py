@@ -16,7 +16,8 @@ from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import Question, StoredHost
 from vswitchctl.model.state.intent import Stored, entities_at
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.common import EntityStatus, PartView, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import EntityStatus, PartView
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled

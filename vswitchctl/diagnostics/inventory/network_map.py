@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from vswitchctl.diagnostics.inventory.views import worst_state
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import EndpointNode, Lan, LinuxBridge, Topology, Uplink, link_name, split_end
-from vswitchctl.model.views.common import EntityStatus, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import EntityStatus
 from vswitchctl.model.views.map import MapInterface, MapLink, MapNode, NetworkMap
 from vswitchctl.model.views.topology import TopologyDetail
 from vswitchctl.topology.graph.physical_lans import lans_of, networks_of

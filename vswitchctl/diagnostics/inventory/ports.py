@@ -17,7 +17,9 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs
-from vswitchctl.model.views.common import AclRuleView, BridgeView, HostView, PortView, Status
+from vswitchctl.model.views.acls import AclRuleView
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.tables import RULE_TABLES
 from vswitchctl.reconcile.loop import Loop

@@ -9,7 +9,7 @@ from sys import intern
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Topology, link_name
-from vswitchctl.model.views.common import TenantView
+from vswitchctl.model.views.inventory import TenantView
 
 
 @dataclass

@@ -15,14 +15,10 @@ from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, whole_topology
 from vswitchctl.model.topology import link_name, split_end
-from vswitchctl.model.views.common import (
-    ChangeView,
-    EntityStatus,
-    FlowView,
-    LinkView,
-    Status,
-    TopologyView,
-)
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.flows import FlowView
+from vswitchctl.model.views.inventory import EntityStatus, LinkView, TopologyView
+from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.pipeline.cookies import resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.meters import meter_text

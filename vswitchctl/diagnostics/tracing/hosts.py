@@ -22,7 +22,8 @@ from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import split_end
-from vswitchctl.model.views.common import BridgeView, PortView, View
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.model.views.trace import SwitchAnswers, SwitchCommand, SwitchCommands
 from vswitchctl.pipeline.cookies import owners_of
 

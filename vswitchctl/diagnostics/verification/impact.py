@@ -14,7 +14,7 @@ from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
+from vswitchctl.model.views.plan import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
 from vswitchctl.topology.queries.traffic_classes import Traffic, kinds_of_traffic
 
 

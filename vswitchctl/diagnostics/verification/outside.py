@@ -9,7 +9,7 @@ from typing import NamedTuple
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE, Forward, Range, pool_range
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Interface, Router, Topology
-from vswitchctl.model.views.common import OutsideView
+from vswitchctl.model.views.plan import OutsideView
 from vswitchctl.topology.queries.acl_verdicts import Rulings
 from vswitchctl.topology.queries.nat import floating_target, forward_address, inner_address, target
 from vswitchctl.topology.queries.routing import is_routed

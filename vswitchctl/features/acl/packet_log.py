@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.views.common import AclLogLine
+from vswitchctl.model.views.acls import AclLogLine
 from vswitchctl.model.views.events import EventKind, EventView, FieldValue, NewEvent
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.ip import frame_words

@@ -17,7 +17,8 @@ from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import NotFound, VswitchctlError
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.views.common import PartView, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import PartView
 from vswitchctl.time_scale import scaled
 
 READINESS_TIMEOUT: Final = scaled(0.8)

@@ -135,7 +135,7 @@ def _declared(
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
     """(domain, MAC address) of the NICs of VMs; and MAC address -> the topologies and tenants with it.
 
-    Derived addresses are left out: none has the prefix of a NIC of libvirt's (`model/document/derived_macs.py`).
+    Derived addresses are left out: none has the prefix of a NIC of libvirt's (`derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:

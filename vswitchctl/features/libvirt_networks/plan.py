@@ -9,7 +9,7 @@ from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import OwnNetwork
 from vswitchctl.model.state.resources import DesiredState
-from vswitchctl.model.views.common import ChangeView, PlanView
+from vswitchctl.model.views.plan import ChangeView, PlanView
 
 KIND = "libvirt-network"
 

@@ -1,12 +1,12 @@
-"""API views of a plan in the terms of the topology file: what changes, and what that means for traffic."""
+"""API views of a plan: the changes to the file and to the hosts, and their impact on traffic."""
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, Self
 
 from pydantic import Field
 
-from vswitchctl.model.views.base import View
+from vswitchctl.model.views.common import View
 
 
 class FieldChange(View):
@@ -162,3 +162,263 @@ class DeclaredPlan(View):
             "listed even if the plan has no changes."
         ),
     )
+
+
+class ChangeView(View):
+    host: str = Field(
+        "", description="The host on which the change is made. Empty if the plan covers only one host."
+    )
+    action: Literal["add", "change", "remove"]
+    kind: str = Field(
+        description=(
+            "The kind of the changed resource: namespace, linux-bridge, veth, tap, tun, bridge, port, "
+            "host-port, meter or flow."
+        )
+    )
+    name: str
+    entity: str = Field(
+        description="The topology object that the changed resource belongs to, such as 'nodes/web1'."
+    )
+    reason: str
+    source: str | None = Field(
+        None, description="The 'file:line' that declares the topology object, if known."
+    )
+    detail: str = Field(
+        "", description="The settings of the resource, or the changed settings in the form 'old -> new'."
+    )
+
+
+class FlowCount(View):
+    """The number of flows that are added, changed and removed on a bridge.
+
+    The list `changes` contains the individual flows only if the request asks for flows.
+    """
+
+    host: str = ""
+    bridge: str
+    add: int = 0
+    change: int = 0
+    remove: int = 0
+
+
+class ImpactLine(View):
+    """Pairs of endpoints that gain or lose connectivity for the same reason.
+
+    `source` and `to` show the first pair.
+    """
+
+    gained: bool
+    traffic: tuple[str, ...]
+    pairs: int
+    source: str
+    to: str
+    networks: tuple[str, str]
+    reason: str = Field(description="The reason why the traffic is allowed or blocked after the change.")
+    line: str | None = Field(
+        None,
+        description=(
+            "The 'file:line' of the rule or topology object that allows or blocks the traffic after "
+            "the change, if known."
+        ),
+    )
+    before: str = Field(description="The reason why the traffic is allowed or blocked before the change.")
+    before_line: str | None = None
+    ends_connections: bool = Field(
+        description=(
+            "True if the change closes the open connections between the two endpoints. Always false if "
+            "the change deletes one of the endpoints."
+        )
+    )
+
+
+class FlowBudget(View):
+    host: str = ""
+    bridge: str
+    before: int
+    after: int
+
+
+class AclBudget(View):
+    """The number of flows that an ACL needs on each bridge that uses the ACL, before and after the change."""
+
+    acl: str
+    before: int
+    after: int
+
+
+class OutsideView(View):
+    """A path through NAT between an endpoint and an outside network."""
+
+    incoming: bool = Field(
+        description=(
+            "True for connections from the outside network to the endpoint. False for connections from the "
+            "endpoint to the outside network."
+        )
+    )
+    endpoint: str
+    address: str = Field(
+        description=(
+            "The outside address of the endpoint. For a NAT pool, the value has the first and the last "
+            "address of the pool."
+        )
+    )
+    service: str = Field("", description="The protocol and the port of a port forward, such as 'tcp 8080'.")
+    line: str | None = Field(
+        None, description="The 'file:line' that declares the source NAT, floating IP or port forward."
+    )
+
+    @property
+    def text(self) -> str:
+        """Return the path as one line of text."""
+        if self.incoming:
+            path = (
+                f"inbound connections that reach endpoint {self.endpoint} through NAT address {self.address}"
+            )
+            path += f", {self.service}" if self.service else ""
+        else:
+            path = (
+                f"outbound connections that endpoint {self.endpoint} opens through NAT address {self.address}"
+            )
+        return f"{path} ({self.line})" if self.line else path
+
+
+class ImpactView(View):
+    """The impact of an apply on connectivity and on the number of flows.
+
+    The fields `gained`, `lost` and `ending` count each pair of endpoints once for each traffic class.
+    """
+
+    gained: int
+    lost: int
+    ending: int = Field(
+        description=(
+            "The number of endpoint pairs whose open connections are interrupted by the change. Pairs "
+            "with a deleted endpoint are not counted."
+        )
+    )
+    lines: tuple[ImpactLine, ...] = Field(
+        description=(
+            "The 20 connectivity changes that affect the most endpoint pairs, sorted by the number of pairs."
+        )
+    )
+    more: int = Field(
+        0,
+        description="The number of additional connectivity changes that are not listed in the field `lines`.",
+    )
+    replugged: tuple[str, ...] = Field(
+        (), description="The topology objects whose devices or ports are deleted or changed."
+    )
+    bridges: tuple[FlowBudget, ...] = ()
+    acls: tuple[AclBudget, ...] = ()
+    most_flows: int = Field(description="The limit on the number of OpenFlow flows for one ACL.")
+    outside_gained: tuple[OutsideView, ...] = Field(
+        (), description="The new NAT paths, both inbound and outbound, that result from the change."
+    )
+    outside_lost: tuple[OutsideView, ...] = ()
+
+    def located(self, host: str) -> Self:
+        """The same, with the host in each bridge."""
+        bridges = tuple(one.model_copy(update={"host": host}) for one in self.bridges)
+        return self.model_copy(update={"bridges": bridges})
+
+    def beside(self, *others: ImpactView) -> Self:
+        """The same with the cost on other machines. Reachability is of the topology, and listed once."""
+        views: tuple[ImpactView, ...] = (self, *others)
+        return self.model_copy(
+            update={
+                "replugged": tuple(sorted({entity for view in views for entity in view.replugged})),
+                "bridges": tuple(bridge for view in views for bridge in view.bridges),
+            }
+        )
+
+
+class PlanView(View):
+    """The changes that an apply would make if it ran now.
+
+    `declared` describes the changes in the terms of the topology file, such as a new ACL rule. `changes` and
+    `flows` list the devices and flows that the hosts would add, change or remove.
+    """
+
+    topology: str
+    generation: int = Field(
+        description=(
+            "The generation number of the stored topology when the plan was made. The number is 0 if the "
+            "topology is not stored yet."
+        )
+    )
+    changes: tuple[ChangeView, ...]
+    flows: tuple[FlowCount, ...] = ()
+    warnings: tuple[str, ...] = ()
+    foreign: tuple[str, ...] = Field(
+        (),
+        description=(
+            "The objects that other software added to vswitchctl's bridges. vswitchctl does not change "
+            "these objects."
+        ),
+    )
+    impact: ImpactView | None = Field(
+        None,
+        description="The impact of the change on connectivity. Null unless the request asked for the impact.",
+    )
+    database: str = Field(
+        "",
+        description=(
+            "The intent database that the host uses: the UUID of a cluster, the address of a remote "
+            "server, or empty for a standalone database file."
+        ),
+    )
+    addresses: dict[str, tuple[str, ...]] = Field(
+        default_factory=dict,
+        description=(
+            "A mapping from each interface to the new IP addresses that the interface gets from `ip: auto`."
+        ),
+    )
+    kept: tuple[str, ...] = Field(
+        (),
+        description=(
+            "The nodes that were added individually with `vswitchctl node set` and are not in the "
+            "topology file. These nodes are not deleted."
+        ),
+    )
+    findings: tuple[str, ...] = Field(
+        (), description="The warnings about the topology file in the request, with their line numbers."
+    )
+    declared: DeclaredPlan | None = Field(
+        None,
+        description=(
+            "A description of the change in terms of the objects and keys of the topology file. Null "
+            "if the request came from the daemon of another host."
+        ),
+    )
+
+    @property
+    def empty(self) -> bool:
+        """Check whether an apply would leave the network unchanged. A new description is not a change.
+
+        The plan is also empty for a new topology that needs no device or flow, because such a topology only
+        describes what already exists.
+        """
+        declared = self.declared.changes if self.declared is not None and self.generation else ()
+        return not self.changes and not self.flows and all(change.cosmetic for change in declared)
+
+    def located(self, host: str) -> Self:
+        """The same, with the host in each part."""
+        return self.model_copy(
+            update={
+                "changes": tuple(one.model_copy(update={"host": host}) for one in self.changes),
+                "flows": tuple(one.model_copy(update={"host": host}) for one in self.flows),
+                "warnings": tuple(f"{host}: {text}" for text in self.warnings),
+                "foreign": tuple(f"{host}: {text}" for text in self.foreign),
+                "impact": self.impact and self.impact.located(host),
+            }
+        )
+
+    def beside(self, *others: PlanView) -> Self:
+        """The same with what would change on other machines."""
+        names = ("changes", "flows", "warnings", "foreign")
+        parts = {name: [one for view in (self, *others) for one in getattr(view, name)] for name in names}
+        impacts = [view.impact for view in others if view.impact is not None]
+        impact = self.impact and self.impact.beside(*impacts)
+        return self.model_copy(
+            update={**{name: tuple(part) for name, part in parts.items()}, "impact": impact}
+        )

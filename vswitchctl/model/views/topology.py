@@ -5,7 +5,8 @@ from __future__ import annotations
 from pydantic import Field
 
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import EntityStatus, TopologyView, View
+from vswitchctl.model.views.common import View
+from vswitchctl.model.views.inventory import EntityStatus, TopologyView
 
 
 class TopologyDocument(View):

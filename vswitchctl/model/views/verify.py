@@ -6,8 +6,9 @@ from typing import Literal
 
 from pydantic import Field
 
-from vswitchctl.model.views.common import OnHost, OutsideView, View
+from vswitchctl.model.views.common import OnHost, View
 from vswitchctl.model.views.flow_query import MOST_QUESTIONS
+from vswitchctl.model.views.plan import OutsideView
 from vswitchctl.model.views.trace import FaultView, Hop
 
 

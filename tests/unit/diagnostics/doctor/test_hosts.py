@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.diagnostics.doctor.hosts import findings, followers, problem_texts, split_text
-from vswitchctl.model.views.common import HostView, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import HostView
 
 ONE, OTHER = "1234abcd-0000-4000-8000-000000000001", "ee10abcd-0000-4000-8000-000000000002"
 

@@ -25,8 +25,8 @@ from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts
-from vswitchctl.model.views.common import FlowView
 from vswitchctl.model.views.flow_query import FlowQuery
+from vswitchctl.model.views.flows import FlowView
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.words import Names, action_words, match_words

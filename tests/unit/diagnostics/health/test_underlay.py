@@ -21,8 +21,9 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import PartView, Problem
+from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.health import Blockage
+from vswitchctl.model.views.inventory import PartView
 
 UP, NO_CARRIER = LinkState.UP, LinkState.NO_CARRIER
 

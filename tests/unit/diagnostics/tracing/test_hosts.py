@@ -8,7 +8,8 @@ from pydantic import ValidationError
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import names_of
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.views.common import BridgeView, PortView, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.model.views.trace import SwitchCommand
 
 FLOW = "icmp,in_port=1,nw_src=10.0.0.1"

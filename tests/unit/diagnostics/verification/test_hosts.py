@@ -16,7 +16,8 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import BridgeView, Status
+from vswitchctl.model.views.common import Status
+from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 
 SECONDS = 30

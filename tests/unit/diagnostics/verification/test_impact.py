@@ -8,7 +8,7 @@ from vswitchctl.diagnostics.verification.impact import impact, impact_view, with
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
-from vswitchctl.model.views.common import ChangeView, FlowCount, PlanView
+from vswitchctl.model.views.plan import ChangeView, FlowCount, PlanView
 
 WEB = rule(protocol="tcp", ports=[80])
 MAIL = rule(protocol="tcp", ports=[25])

@@ -10,8 +10,8 @@ from vswitchctl.cli.common.plain_client import Answer
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
-from vswitchctl.model.views.common import PlanView
 from vswitchctl.model.views.health import Health
+from vswitchctl.model.views.plan import PlanView
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.topology.queries.tenants import own
 

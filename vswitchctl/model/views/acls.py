@@ -1,0 +1,76 @@
+"""API views of ACL rules with their counters, and of the ACL log."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from pydantic import Field
+
+from vswitchctl.model.views.common import (
+    Counted,
+    View,
+)
+
+
+class AclRuleView(Counted):
+    """An ACL rule, with its hit counters summed over all bridges.
+
+    For a connection, the counters include only the packets from the side that opened the connection, because
+    only these packets are matched against the rules.
+    """
+
+    owner = "acls/{acl}"
+    identity = "topology", "acl", "number"
+
+    topology: str
+    acl: str
+    number: int = Field(description="The position of the rule in the ACL, starting at 1.")
+    direction: str
+    action: str
+    words: str = Field(description="A description of the traffic that the rule matches.")
+    description: str = ""
+    source: str | None = Field(
+        None,
+        description=(
+            "The 'file:line' that declares the ACL rule. If that line is unknown, the value is the line of "
+            "the ACL."
+        ),
+    )
+
+
+class AclLogLine(View):
+    """A log entry for a packet that matched an ACL rule with logging enabled."""
+
+    owner = "interfaces/{interface}"
+
+    number: int = Field(
+        description=(
+            "The sequence number of the log entry. The numbers start again at 1 each time the daemon starts."
+        )
+    )
+    time: datetime
+    topology: str
+    acl: str
+    rule: int = Field(description="The position of the rule in the ACL, starting at 1.")
+    verdict: str
+    direction: str
+    interface: str = Field("", description="The interface that has the ACL, as 'node:interface'.")
+    bridge: str
+    packet: str = Field(
+        description="A description of the packet: the protocol, the source, the destination and the ports."
+    )
+    description: str = ""
+    source: str | None = Field(
+        None,
+        description=(
+            "The 'file:line' that declares the ACL rule. If that line is unknown, the value is the line of "
+            "the ACL."
+        ),
+    )
+    left_out: int = Field(
+        0,
+        description=(
+            "The number of packets that matched the ACL rule but were not logged, because the log rate "
+            "limit was exceeded. The count starts at the previous log entry of the rule."
+        ),
+    )

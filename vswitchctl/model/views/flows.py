@@ -1,0 +1,103 @@
+"""The API view of an OpenFlow flow."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from pydantic import Field, PrivateAttr
+
+from vswitchctl.model.views.common import (
+    OnHost,
+)
+from vswitchctl.model.views.flow_query import FlowPlace
+
+Octets = bytes
+"""By another name, where a field is called bytes."""
+
+
+class FlowView(OnHost):
+    """An OpenFlow flow. The reply contains every field, unless the request selects some fields.
+
+    `match` and `actions` use the syntax of ovs-ofctl(8). `words` describes the same flow with names instead
+    of numbers.
+    """
+
+    bridge: str = ""
+    table: str = Field(
+        "",
+        description=(
+            "The name of the OpenFlow table, or the table number if vswitchctl does not use the table."
+        ),
+    )
+    table_id: int = 0
+    priority: int = 0
+    match: str = ""
+    actions: str = ""
+    words: str = Field(
+        "",
+        description=(
+            "The match and the actions of the flow, with the names of networks, ports and tables instead "
+            "of numbers."
+        ),
+    )
+    cookie: str = ""
+    entity: str = Field(
+        "",
+        description=(
+            "The topology object that the flow belongs to, as 'topology/kind/name'. Empty if the "
+            "object is unknown."
+        ),
+    )
+    rule: int = Field(
+        0,
+        description=(
+            "The number of the ACL rule, route, floating IP or port forward that the flow implements, "
+            "starting at 1. The value is 0 for all other flows."
+        ),
+    )
+    source: str | None = Field(
+        None,
+        description=(
+            "The location of the flow's rule in the topology file, as 'file:line'. If the flow does "
+            "not come from a rule, this field gives the location of the topology object that the flow "
+            "belongs to. Null if the location is unknown."
+        ),
+    )
+    packets: int = 0
+    bytes: int = 0
+    packets_per_second: float | None = Field(
+        None,
+        description=(
+            "The traffic rate of the flow during the measurement window. Null unless the request has "
+            "the parameter `window`."
+        ),
+    )
+    bytes_per_second: float | None = Field(
+        None,
+        description=(
+            "The traffic rate of the flow during the measurement window. Null unless the request has "
+            "the parameter `window`."
+        ),
+    )
+    age: float = Field(0.0, description="The number of seconds since the flow was added.")
+    idle_timeout: int = 0
+    hard_timeout: int = 0
+    drift: Literal["", "missing", "differs", "stale"] = Field(
+        "",
+        description=(
+            "The difference between the installed flow and the required flow, if the request has "
+            "source=diff. `missing` means that a required flow is not installed. `differs` means that "
+            "the installed flow differs from the required flow. `stale` means that an installed flow "
+            "is no longer required."
+        ),
+    )
+    _match: Octets = PrivateAttr(b"")
+
+    @property
+    def place(self) -> FlowPlace:
+        return self.bridge, self.table_id, -self.priority, self._match
+
+    def at(self, match: Octets) -> FlowView:
+        """The same, with the match as the switch's own bytes, which order flows."""
+        self._match = match
+        return self

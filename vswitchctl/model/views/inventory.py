@@ -1,0 +1,179 @@
+"""API views of topologies, hosts, bridges, ports, links and tenants, with their sync status."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Literal
+
+from pydantic import Field
+
+from vswitchctl.model.state.domains import Transport
+from vswitchctl.model.views.common import OnHost, Status, View
+
+
+class EntityStatus(View):
+    entity: str
+    status: Status
+    reason: str = ""
+    source: str | None = None
+    addresses: tuple[str, ...] = Field(
+        (), description="The IP addresses with their prefix lengths, if the topology object is an interface."
+    )
+
+
+class TopologyView(View):
+    name: str
+    description: str = ""
+    generation: int
+    applied: int = Field(description="The latest generation that this host has applied and verified.")
+    status: Status
+    reason: str = ""
+    nodes: int
+    networks: int
+    links: int
+    confirm_by: datetime | None = Field(
+        None,
+        description=(
+            "The deadline for confirming the last change. An unconfirmed change is rolled back at this "
+            "time. Null if no confirmation is needed."
+        ),
+    )
+
+
+class PartView(OnHost):
+    """The part of a topology that is on one host, with the status of that part."""
+
+    topology: str
+    generation: int = Field(
+        description=(
+            "The generation number of the topology on this host. A host that is in sync reports the "
+            "generation that it has applied and verified. Any other host reports 0."
+        )
+    )
+    status: Status
+    reason: str = ""
+    entities: tuple[EntityStatus, ...] = Field(
+        (), description="The topology objects that are not in sync on the host."
+    )
+
+
+class HostView(View):
+    """A host that is registered in the intent database.
+
+    While the host's daemon does not reply, the fields that only the daemon knows are empty.
+    """
+
+    name: str
+    status: Status
+    reason: str = ""
+    problems: tuple[str, ...] = Field(
+        (),
+        description=(
+            "Problems with the servers that vswitchctl needs on this host. For example, the host's "
+            "database server may have a problem with its cluster membership."
+        ),
+    )
+    reachable: bool = Field(True, description="True if the host's daemon replied during this request.")
+    address: str = Field(
+        "", description="The address on which the host's daemon accepts requests from other hosts."
+    )
+    labels: dict[str, str] = Field(
+        default_factory=dict,
+        description=(
+            "The labels of the host, as declared in the topology files. If a label has different "
+            "values in different files, all values are shown."
+        ),
+    )
+    version: str = Field("", description="The version of vswitchctl on the host.")
+    applied: dict[str, int] = Field(
+        default_factory=dict,
+        description="A mapping from each topology name to the latest generation that the host has applied.",
+    )
+    datapath: str = Field(
+        "", description="The datapath type that the host uses for bridges with 'datapath: auto'."
+    )
+    ovs_version: str = ""
+    topologies: int = 0
+    flows: int = 0
+    last_sync_seconds: float | None = Field(
+        None, description="The duration of the last reconciliation, in seconds."
+    )
+    libvirt: Transport = Field(
+        "",
+        description=(
+            "The transport that other hosts use to connect to this host's libvirt: 'tls' or 'tcp'. Empty "
+            "if libvirt accepts no remote connections."
+        ),
+    )
+    database: str = Field(
+        "",
+        description=(
+            "The intent database that the host uses. For a cluster member, the value is the UUID of "
+            "the cluster. For a remote database, the value is the address of the server. For a "
+            "standalone database file, the value is empty."
+        ),
+    )
+    time: float | None = Field(
+        None, description="The time on the host's clock when the host replied, in seconds since 1970."
+    )
+
+
+class BridgeView(OnHost):
+    name: str
+    kind: Literal["bridge", "linux-bridge"]
+    topology: str
+    datapath: str = ""
+    ports: int = 0
+    flows: int = 0
+    foreign_flows: int = 0
+    status: Status
+    reason: str = ""
+
+
+class PortView(OnHost):
+    owner = "{entity}"
+
+    bridge: str
+    name: str
+    ofport: int | None = None
+    type: str = ""
+    towards: str = Field(
+        "", description="The bridge at the other end of the tunnel, if the port is a tunnel."
+    )
+    members: str = Field(
+        "",
+        description=(
+            "The members of a bond and their states, such as 'eth1 active, eth2 down'. Empty if the port "
+            "is not a bond."
+        ),
+    )
+    topology: str
+    entity: str
+    status: Status
+    reason: str = ""
+
+
+class LinkView(OnHost):
+    owner = "links/{name}"
+
+    topology: str
+    name: str
+    a: str
+    b: str
+    kind: str
+    cost: int
+    devices: str = ""
+    status: Status
+    reason: str = ""
+
+
+class TenantView(View):
+    owner = "tenants/{name}"
+
+    topology: str
+    name: str
+    networks: tuple[str, ...]
+    namespaces: tuple[str, ...]
+    endpoints: int
+    status: Status
+    reason: str = ""

@@ -1,0 +1,52 @@
+"""API views of the progress of an apply, a rollback or a destroy."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Literal
+
+from pydantic import Field
+
+from vswitchctl.model.views.common import View
+
+
+class OperationState(StrEnum):
+    RUNNING = "running"
+    DONE = "done"
+    FAILED = "failed"
+
+
+class HostProgress(View):
+    """The progress of an operation on another host."""
+
+    host: str
+    state: OperationState
+    reason: str = ""
+
+
+class OperationView(View):
+    """An operation: an apply, a rollback or a destroy.
+
+    `done` and `total` count changes. `total` can grow while the daemon is still computing the plan.
+    """
+
+    id: str
+    topology: str
+    kind: Literal["apply", "rollback", "destroy"]
+    generation: int
+    state: OperationState
+    done: int = 0
+    total: int = 0
+    step: str = ""
+    errors: tuple[str, ...] = ()
+    seconds: float = 0.0
+    by: str = Field(
+        "",
+        description=(
+            "The caller that started the operation, such as 'uid 0' for the Unix socket or 'token NAME' "
+            "for TCP."
+        ),
+    )
+    hosts: tuple[HostProgress, ...] = Field(
+        (), description="The progress of the operation on the other hosts of the topology."
+    )
