@@ -20,8 +20,8 @@ from vswitchctl.api.tenant_names import has_entity, own_endpoint
 from vswitchctl.api.tenant_views import own_nat_fields
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
-from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.memo import Latest
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.acls import AclLogLine

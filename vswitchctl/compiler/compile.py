@@ -21,7 +21,7 @@ from vswitchctl.compiler.switch_plan import Numbered, Site
 from vswitchctl.compiler.switching import SwitchCompiler, covered, numbered_ports, unnumbered
 from vswitchctl.compiler.wiring import Wiring, WiringCompiler
 from vswitchctl.errors import InternalError
-from vswitchctl.features.acl.compile import AclSets, set_numbers
+from vswitchctl.features.acl.compile import AclSets
 from vswitchctl.features.dhcp.compile import ServiceCompiler
 from vswitchctl.features.lan.compile import Heard, answered, answering, heard_at_uplinks
 from vswitchctl.features.nat.compile import with_missing_modules
@@ -50,6 +50,7 @@ from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App, MeterApp
 from vswitchctl.topology.graph.paths import pair, wires
 from vswitchctl.topology.halves import Halves
+from vswitchctl.topology.queries.hashed_numbers import set_numbers
 
 State = TypeVar("State", NetlinkState, OvsState)
 

@@ -12,12 +12,11 @@ from vswitchctl.compiler.kept_macs import KeptMacs, Macs, Seen, Way
 from vswitchctl.compiler.kept_ports import Kept
 from vswitchctl.compiler.learning import learn_limit, network_limits
 from vswitchctl.compiler.wiring import HOST_END
-from vswitchctl.features.acl.compile import Names
-from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.features.lan.compile import LanPlan, heartbeat_end
 from vswitchctl.features.nat.compile import NatPlan
 from vswitchctl.features.qos.compile import limits_what_comes_in, port_limits
 from vswitchctl.features.routing.compile import narrowed, switch_routers
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.document.derived_macs import vlan_probe_station
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.state.resources import Owner
@@ -35,6 +34,7 @@ from vswitchctl.model.topology import LinuxBridge, Overlay, Topology, Uplink
 from vswitchctl.topology.graph.failed_tunnels import Failed
 from vswitchctl.topology.graph.mtu import narrow_networks
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
+from vswitchctl.topology.queries.hashed_numbers import Names
 
 UNKNOWN = Coverage(covers_in=True, covers_out=True, rejects_in=True, rejects_out=True)
 """Coverage of a set before its rules are compiled."""

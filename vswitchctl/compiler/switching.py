@@ -13,12 +13,12 @@ from vswitchctl.compiler.kept_macs import KeptMacs
 from vswitchctl.compiler.kept_ports import CoveredPorts, Kept
 from vswitchctl.compiler.switch_plan import KeptLayout, Numbered, Site, SwitchPlan
 from vswitchctl.compiler.wiring import VlanPorts, Wiring
-from vswitchctl.features.acl.compile import Names
-from vswitchctl.features.dhcp.compile import service_end, switch_service
+from vswitchctl.features.dhcp.compile import switch_service
 from vswitchctl.features.nat.compile import hops_by_router, outer_hops
 from vswitchctl.features.routing.compile import OutsideHop, outside_hops
 from vswitchctl.features.routing.compile_next_hop_probes import NextHopProbes
 from vswitchctl.memo import Latest
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.state.resources import Facts, PortKey
 from vswitchctl.model.switch import (
     SERVICE,
@@ -36,6 +36,7 @@ from vswitchctl.model.switch import (
 )
 from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.topology.graph.paths import Forwarding, Neighbour
+from vswitchctl.topology.queries.hashed_numbers import Names
 
 
 def unnumbered(wiring: Wiring, facts: Facts) -> Iterator[PortKey]:

@@ -15,15 +15,17 @@ from vswitchctl.compiler.kept_pairs import KeptPairs, Pair
 from vswitchctl.compiler.protection import UNPLUGGED, join_sentences, lost_protection, said
 from vswitchctl.compiler.used_uplinks import Hindrance, KernelUplink, abandoned, hindrance
 from vswitchctl.compiler.vifs import ENFORCEABLE, names_other_network, unenforced
-from vswitchctl.features.bonds.compile import add_bond, bond_ports
-from vswitchctl.features.dhcp.compile import DEVICE, ServicePlace, service_end, service_places
+from vswitchctl.features.bonds.compile import add_bond
+from vswitchctl.features.dhcp.compile import DEVICE, ServicePlace, service_places
 from vswitchctl.features.lan.compile import heartbeat_end, heartbeats
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.tunnels.compile import Tunnel, tunnel_ends_of, tunnels
 from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.placement import HOME, local_part
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
+from vswitchctl.model.state.bond_ports import bond_ports
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.host_device import DeviceUse, host_port, host_port_peer
 from vswitchctl.model.state.resources import (

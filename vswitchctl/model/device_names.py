@@ -15,3 +15,13 @@ def device_name(topology: str, text: str, peer: str) -> str:
     digest = hashlib.blake2b(f"{topology}/{text}/{peer}".encode(), digest_size=4).hexdigest()[:6]
     readable = re.sub(r"[^A-Za-z0-9]", "", text)[: IFNAME_MAX - 7] or "v"
     return f"{readable}-{digest}"
+
+
+def underlay_bridge(device: str) -> str:
+    """The name of the bridge that has a device towards other hosts as a port."""
+    return device_name("", "underlay", device)
+
+
+def service_end(network: str) -> str:
+    """What the port of a network's service leads to. No end has a name with two colons."""
+    return f"{network}::service"

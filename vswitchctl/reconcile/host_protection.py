@@ -6,7 +6,6 @@ import logging
 from collections.abc import Mapping
 
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
-from vswitchctl.features.libvirt_networks.compile import own_networks
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.domains import ObservedDomains
@@ -17,6 +16,7 @@ from vswitchctl.model.state.resources import DesiredState, Owner, Remark
 from vswitchctl.model.topology import Uplink
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.protocol import Netlink
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 LOG = logging.getLogger(__name__)
 

@@ -16,9 +16,9 @@ from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
-from vswitchctl.features.libvirt_networks.compile import network_states, own_networks
-from vswitchctl.features.tunnels.compile_underlay import underlay_bridge
+from vswitchctl.features.libvirt_networks.compile import network_states
 from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.device_names import underlay_bridge
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Intent
@@ -40,6 +40,7 @@ from vswitchctl.reconcile.plan import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 NOTHING = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
 """A missing device."""

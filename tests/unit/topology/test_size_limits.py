@@ -24,6 +24,9 @@ from tests.support.samples.costly_files import (
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.features.nat.flow_budget import MAX_FORWARD_FLOWS
+from vswitchctl.features.port_security.flow_budget import MAX_ALLOWED_PAIRS
+from vswitchctl.features.routing.flow_budget import MAX_ROUTE_COPIES
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology import load_text
@@ -187,7 +190,7 @@ def test_a_site_with_a_thousand_balanced_ports_is_accepted(api: Served) -> None:
     ("port", "targets", "protocol"), [("80", 1, "tcp"), ("1000-1999", 3, "tcp"), ("5-99", 17, "udp")]
 )
 def test_the_counted_flows_are_the_flows_that_are_compiled(port: str, targets: int, protocol: str) -> None:
-    from vswitchctl.compiler.flow_limits import count_forward_flows
+    from vswitchctl.features.nat.flow_budget import count_forward_flows
 
     def compile_flows(data: Data) -> int:
         state = compiled_with_ports(allocated(with_chosen_addresses(Topology.model_validate(data))))
@@ -249,12 +252,12 @@ def test_the_manual_lists_each_limit() -> None:
     listed = [line.split(" | ")[1] for line in section.splitlines() if line.startswith("| ")][2:]
     numbers = (
         expansion.MAX_REPEATED_VALUES,
-        flow_limits.MAX_FORWARD_FLOWS,
-        flow_limits.MAX_ROUTE_COPIES,
+        MAX_FORWARD_FLOWS,
+        MAX_ROUTE_COPIES,
         flow_limits.MAX_NETWORK_COPIES,
         budget.MOST_FLOWS,
-        flow_limits.MAX_ACL_FLOWS,
-        flow_limits.MAX_ALLOWED_PAIRS,
+        budget.MAX_ACL_FLOWS,
+        MAX_ALLOWED_PAIRS,
         free_addresses.MAX_FURTHER_ADDRESSES,
         MAX_TRUNK_INTERFACES,
         host_bridges.MAX_HOST_LINKS,

@@ -31,7 +31,6 @@ from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.conntrack.doctor import full_interface
 from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.conntrack.zone_limits import users_of
-from vswitchctl.features.libvirt_networks.compile import own_networks
 from vswitchctl.features.tunnels.doctor import sizes
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
@@ -63,6 +62,7 @@ from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.rehearsal import refused_flows
 from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 SECONDS = scaled(3.0)
 """Timeout for a database."""

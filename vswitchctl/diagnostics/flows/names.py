@@ -9,14 +9,13 @@ from functools import cached_property
 
 from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.errors import NotFound
-from vswitchctl.features.acl.compile import set_numbers
-from vswitchctl.features.dhcp.compile import service_end
-from vswitchctl.features.routing.compile import router_numbers
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end
 from vswitchctl.pipeline.words import Names
 from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.queries.hashed_numbers import router_numbers, set_numbers
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.features.bonds.compile import bond_ports
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import is_switch, placement, remote_switches, tunnel_addresses
+from vswitchctl.model.state.bond_ports import bond_ports
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Topology, Uplink

@@ -35,8 +35,8 @@ from vswitchctl.diagnostics.tracing.stages.summary import stages_of
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.features.dhcp.compile import service_end
 from vswitchctl.features.dhcp.trace import as_dhcp_request, is_served, reply_addresses
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.health import ReadHealth

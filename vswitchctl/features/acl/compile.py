@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from hashlib import blake2b
 from typing import NamedTuple, cast
 
 from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_number
@@ -13,11 +12,10 @@ from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
 from vswitchctl.model.rule_places import NO_PLACES, Places, places_in
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
-from vswitchctl.model.topology import EndpointNode, Group, Topology
+from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
+from vswitchctl.topology.queries.hashed_numbers import Names, Numbers, hashed
 from vswitchctl.topology.queries.vm_references import peer_ends
-
-Names = tuple[str, ...]
 
 PROTOCOLS = {
     "tcp": f.PROTO_TCP,
@@ -28,15 +26,6 @@ PROTOCOLS = {
 }
 
 FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
-
-
-def set_numbers(topology: Topology) -> dict[Names, int]:
-    """A stable number for every combination of ACLs that an interface names: a hash of the names."""
-    numbers, nodes = Numbers(), [node for node in topology.nodes.values() if isinstance(node, EndpointNode)]
-    return {
-        names: numbers.of(*names)
-        for names in sorted({one.acls for node in nodes for one in node.interfaces.values() if one.acls})
-    }
 
 
 Known = tuple[tuple[object, ...], AclRule]
@@ -143,33 +132,6 @@ class AclSets:
         if known is None or known[0] is not group:
             self._peers[peer] = known = group, tuple(distinct(peer_terms(topology, peer)))
         return known[1]
-
-
-def hashed(*parts: str | int) -> int:
-    """A 32-bit hash of a text."""
-    text = "\0".join(map(str, parts)).encode()
-    return int.from_bytes(blake2b(text, digest_size=4).digest(), "big")
-
-
-class Numbers:
-    """32-bit numbers of texts: a hash, or the next free number after a collision."""
-
-    def __init__(self) -> None:
-        self._used: set[int] = {0}
-
-    def take(self, numbers: frozenset[int] | None) -> bool:
-        """Use numbers again that are hashes of their texts. False where one is taken, or numbers is None."""
-        if numbers is None or not self._used.isdisjoint(numbers):
-            return False
-        self._used |= numbers
-        return True
-
-    def of(self, *parts: str | int) -> int:
-        number = hashed(*parts)
-        while number in self._used:
-            number = (number + 1) & 0xFFFFFFFF
-        self._used.add(number)
-        return number
 
 
 def acl_rules(topology: Topology, acl: str) -> Iterator[AclRule]:

@@ -6,15 +6,22 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
+from vswitchctl.compiler.flow_limits import BudgetHooks, EntityBudget, FlowLimit, Usage
 from vswitchctl.features.acl.compile import AclSets
 from vswitchctl.model.document.acl import Peer
+from vswitchctl.model.document.placement import placement
 from vswitchctl.model.switch import AclRule
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Finding
+from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text
 
 MOST_FLOWS = 10_000
 """Maximum flows of an ACL on a bridge: replacing all of them still fits one atomic bundle (20,000)."""
+
+
+MAX_ACL_FLOWS = 1_000_000
+"""Maximum number of flows that all ACLs of one topology may need on one host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,3 +93,44 @@ def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Ite
                     "ranges. You can also split the ACL"
                 ),
             )
+
+
+def _measure_acls(topology: Topology) -> Usage:
+    """Count the flows of all ACLs on the host that needs the most. The topology must be valid.
+
+    A bridge has the flows of an ACL once for each different list of ACLs that its interfaces name.
+    """
+    filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
+    if sum(len(interface.acls) for interface in filtered.values()) * MOST_FLOWS <= MAX_ACL_FLOWS:
+        return Usage()  # Even if every ACL has the maximum size, the sum is within the limit.
+    attached, hosts = wires(topology).attached, placement(topology)
+    uses = {(attached[one.network].get(end, ""), one.acls) for end, one in filtered.items()}
+    costs = {cost.name: cost.flows for cost in acl_costs(topology)}
+    host_flows, acl_flows = Counter[str | None](), Counter[str]()
+    for bridge, names in sorted(uses):
+        for name in names:
+            host_flows[hosts.get(bridge)] += costs[name]
+            acl_flows[name] += costs[name]
+    return Usage(max(host_flows.values()), ("acls", acl_flows.most_common(1)[0][0]))
+
+
+_BUDGET = EntityBudget(
+    maximum=MOST_FLOWS,
+    measure=lambda topology: {cost.name: cost.flows for cost in acl_costs(topology)},
+    check=lambda topology, names, place: over_budget(acl_costs(topology, names), place),
+)
+
+_LIMIT = FlowLimit(
+    MAX_ACL_FLOWS,
+    _measure_acls,
+    "the ACLs of this topology need {amount} flows on one host, and the limit is {limit}",
+    (
+        "use subnets in the rules of this ACL, which needs more flows than any other ACL. "
+        "Alternatively, give your interfaces identical lists of ACLs, because interfaces with "
+        "identical lists share their flows"
+    ),
+    order=50,
+    kind="policy",
+)
+
+HOOKS = BudgetHooks(limits=(_LIMIT,), entities={"acls": _BUDGET})

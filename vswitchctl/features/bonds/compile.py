@@ -10,8 +10,9 @@ the patch port is the uplink. It costs nothing in the datapath, where the flows 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
+from vswitchctl.model.state.bond_ports import BondPorts
 from vswitchctl.model.state.resources import BondSpec, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
 from vswitchctl.model.topology import Bond, device_name
 
@@ -22,24 +23,6 @@ After a failover Open vSwitch announces those it remembers. But balance-slb take
 remembers on our side for its own copy, unless it is a gratuitous ARP: so a VM that has migrated away may be
 heard only when its MAC has aged out.
 """
-
-
-class BondPorts(NamedTuple):
-    """bridge: of the bond. port: the bond itself. patch: what leads to the bond on the topology's bridge."""
-
-    bridge: str
-    port: PortKey
-    patch: PortKey
-
-
-def bond_ports(topology: str, uplink: str, bridge: str) -> BondPorts:
-    """The names for an uplink that is linked to a bridge."""
-    own = device_name(topology, f"bond{uplink}", bridge)
-    return BondPorts(
-        own,
-        PortKey(own, device_name(topology, uplink, "bond")),
-        PortKey(bridge, device_name(topology, uplink, bridge)),
-    )
 
 
 def add_bond(

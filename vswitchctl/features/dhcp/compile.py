@@ -50,11 +50,6 @@ class ServicePlace(NamedTuple):
     namespace: str
 
 
-def service_end(network: str) -> str:
-    """What the port of a network's service leads to. No end has a name with two colons."""
-    return f"{network}::service"
-
-
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
     """The services of this host: wherever endpoints of a network with `dhcp` are linked to a bridge.
 

@@ -6,54 +6,24 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import (
     JoiningNic,
     OwnNetwork,
     is_ours,
-    libvirt_names,
-    network_bridge,
-    network_uuid,
     node_name,
 )
 from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
-from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.topology.members import OTHER_TENANT, bridge_for
+from vswitchctl.topology.members import OTHER_TENANT
+from vswitchctl.topology.queries.libvirt_networks import own_networks  # noqa: F401
 
 TAKEN: Final = (
     "libvirt already has a network named '{}' that vswitchctl did not create; give the topology's network "
     "a different libvirt name with 'libvirt: NAME'"
 )
 NONE_REFUSED: Final[Mapping[tuple[str, str], str]] = MappingProxyType({})
-
-
-def own_networks(host: str, *stored: Stored) -> dict[Owner, OwnNetwork]:
-    """By their entity, the networks that libvirt should have on a host with a bridge of their topology.
-
-    Of several with one name, which `claims` rules out, the first.
-    """
-    found, taken = dict[Owner, OwnNetwork](), set[str]()
-    for one in sorted(stored, key=lambda one: one.topology.name):
-        topology = one.declared
-        names = libvirt_names(topology)
-        if not names or not one.concerns(host):
-            continue
-        mtus = network_mtus(topology)
-        place = host if topology.hosts else HOME
-        for network, name in names.items():
-            if name not in taken and bridge_for(topology, network, place) is not None:
-                taken.add(name)
-                found[Owner(topology.name, f"networks/{network}")] = OwnNetwork(
-                    name,
-                    network_uuid(topology.name, network),
-                    network_bridge(topology.name, network),
-                    mtus[network],
-                    tuple(sorted(topology.networks[network].portgroups)),
-                )
-    return found
 
 
 def missing(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.features.libvirt_networks.compile import network_states, obsolete, own_networks
+from vswitchctl.features.libvirt_networks.compile import network_states, obsolete
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 _finding = partial(FindingView, area="libvirt", level="warning")
 

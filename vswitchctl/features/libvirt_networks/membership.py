@@ -15,13 +15,7 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.features.libvirt_networks.compile import (
-    foreign,
-    joining_nics,
-    missing,
-    obsolete,
-    own_networks,
-)
+from vswitchctl.features.libvirt_networks.compile import foreign, joining_nics, missing, obsolete
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.placement import placement
@@ -36,6 +30,7 @@ from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.members import effective
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)

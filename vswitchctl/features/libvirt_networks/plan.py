@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.features.libvirt_networks.compile import own_networks
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import OwnNetwork
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.views.plan import ChangeView, PlanView
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 KIND = "libvirt-network"
 

@@ -13,12 +13,13 @@ from typing import NamedTuple
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.features.acl.compile import PROTOCOLS
-from vswitchctl.features.routing.compile import declared_macs, router_numbers
+from vswitchctl.features.routing.compile import declared_macs
 from vswitchctl.model.document.nat import Range, pool_range
 from vswitchctl.model.state.resources import OvsState, Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, Switch, SwitchNat
 from vswitchctl.model.topology import Router, Topology
 from vswitchctl.topology.graph.paths import Forwarding, Wires
+from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.nat import (
     floating_target,
     forward_address,

@@ -8,12 +8,12 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.features.acl.compile import Numbers
 from vswitchctl.features.routing.compile_virtual_ips import FloatingAddresses
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.topology.graph.paths import Wires
+from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.routing import (
     AnyAddress,
     AnyNetwork,
@@ -52,12 +52,6 @@ def narrowed(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
     networks = tuple(replace(network, mtu=mtus.get(network.tag, 0)) for network in router.networks)
     routes = tuple(replace(route, mtu=mtus.get(route.tag, 0)) for route in router.routes)
     return replace(router, networks=networks, routes=routes)
-
-
-def router_numbers(topology: Topology) -> dict[str, int]:
-    """A number for every router and outer network: a hash of its name, so that it is stable."""
-    numbers = Numbers()
-    return {name: numbers.of(name) for name in sorted(all_routers(topology))}
 
 
 class OutsideHop(NamedTuple):

@@ -11,6 +11,7 @@ from itertools import groupby
 from operator import attrgetter
 
 from vswitchctl.compiler.flows import FlowCompiler
+from vswitchctl.model.device_names import underlay_bridge
 from vswitchctl.model.state.resources import (
     DesiredState,
     Device,
@@ -26,18 +27,12 @@ from vswitchctl.model.state.resources import (
     UnderlaySpec,
 )
 from vswitchctl.model.switch import Switch, Underlay
-from vswitchctl.model.topology import device_name
 from vswitchctl.pipeline.app import App
 
 
 def needs_bridge(ends: TunnelEnds) -> bool:
     """Whether any tunnels are of the userspace datapath."""
     return bool(ends.udp_ports)
-
-
-def underlay_bridge(device: str) -> str:
-    """The name of the bridge that has a device towards other hosts as a port."""
-    return device_name("", "underlay", device)
 
 
 class UnderlayCompiler:

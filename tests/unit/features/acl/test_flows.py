@@ -17,7 +17,7 @@ from tests.support.simulation.policies import document
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
-from vswitchctl.features.acl.compile import AclSets, acl_rules, distinct, set_numbers
+from vswitchctl.features.acl.compile import AclSets, acl_rules, distinct
 from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs, over_budget
 from vswitchctl.features.conntrack.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
@@ -36,6 +36,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO
 from vswitchctl.pipeline.zones import zone_uses
 from vswitchctl.topology.loading.marked_data import Path, Place
+from vswitchctl.topology.queries.hashed_numbers import set_numbers
 
 ALLOW = {"direction": "in", "action": "allow"}
 

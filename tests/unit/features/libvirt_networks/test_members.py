@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.features.libvirt_networks.compile import joining_nics, network_states, obsolete, own_networks
+from vswitchctl.features.libvirt_networks.compile import joining_nics, network_states, obsolete
 from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, is_ours, network_uuid, node_name
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import with_members
+from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 MAC, URI, WEB = "52:54:00:00:00:01", "qemu:///system", Owner("site", "networks/web")
 SITE = """

@@ -1,0 +1,66 @@
+"""Count and limit the flows of port forwards."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from vswitchctl.compiler.flow_limits import BudgetHooks, FlowLimit, Usage
+from vswitchctl.compiler.port_masks import port_masks
+from vswitchctl.model.document.nat import Forward
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.loading.marked_data import Path
+
+MAX_FORWARD_FLOWS = 30_000
+"""Maximum number of flows that all port forwards of one topology may need on one host."""
+
+MIN_SHARES = 16
+"""A forward with several targets divides the clients' ports into at least this many shares.
+
+The flows are built in openflow_apps/nat/app.py. A unit test compares them with the count of this module.
+"""
+
+
+def count_forward_flows(forward: Forward) -> int:
+    """Return the highest number of flows that a port forward can need on one bridge.
+
+    The limit does not count the flows for fragments and for the FTP and TFTP helpers.
+    """
+    targets = len(forward.to)
+    shares = max(MIN_SHARES, 1 << (targets - 1).bit_length()) if targets > 1 else 1
+    reply_flows = targets if forward.protocol == "tcp" else 0
+    return len(list(port_masks([forward.port]))) * (shares + reply_flows)
+
+
+def _measure_forwards(topology: Topology) -> Usage:
+    """Count the flows of all port forwards on the host that needs the most."""
+    network_flows, forward_flows = Counter[str](), Counter[Path]()
+    for name, router in topology.routers.items():
+        for index, forward in enumerate(router.forwards):
+            forward_flows["routers", name, "forwards", index] = flows = count_forward_flows(forward)
+            network_flows[router.outside or ""] += flows
+    if not forward_flows:
+        return Usage()
+    # Every bridge where frames enter the outer network has its own copy of the flows.
+    links, hosts = wires(topology), placement(topology)
+    host_flows = Counter[str | None]()
+    for network, flows in network_flows.items():
+        for bridge in links.entry_bridges([network]):
+            host_flows[hosts.get(bridge)] += flows
+    return Usage(max((*host_flows.values(), *network_flows.values())), forward_flows.most_common(1)[0][0])
+
+
+_LIMIT = FlowLimit(
+    MAX_FORWARD_FLOWS,
+    _measure_forwards,
+    "the port forwards of this topology need {amount} flows on one host, and the limit is {limit}",
+    (
+        "simplify this port forwarding rule, because it needs more flows than any other rule. A "
+        "rule with a port range needs flows for each target, so list fewer targets in 'to'. "
+        "Alternatively, give a target a floating IP"
+    ),
+    order=10,
+)
+
+HOOKS = BudgetHooks(limits=(_LIMIT,))

@@ -1,0 +1,51 @@
+"""Count and limit the address pairs of `allowed` lists."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from vswitchctl.compiler.flow_limits import BudgetHooks, FlowLimit, Usage
+from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.topology.loading.marked_data import Path
+
+MAX_ALLOWED_PAIRS = 20_000
+"""Maximum number of pairs of an `allowed` MAC address and an IP address of its interface, in one topology."""
+
+
+def _measure_allowed_pairs(topology: Topology) -> Usage:
+    """Count the pairs of an `allowed` MAC address and an IP address of the same interface.
+
+    Port security needs flows for each pair.
+    """
+    pairs = Counter[Path]()
+    for end, interface in topology.endpoints().items():
+        if interface.allowed:
+            network = topology.networks.get(interface.network)
+            automatic = len(network.subnets) if network is not None and interface.chosen is not None else 0
+            macs = {pair.mac for pair in interface.allowed if pair.mac is not None}
+            node, name = split_end(end)
+            pairs["nodes", node, "interfaces", name, "allowed"] = len(macs) * max(
+                len(interface.ip), automatic
+            )
+    for name, spec in topology.networks.items():
+        for group_name, group in spec.portgroups.items():  # Each port group counts as one NIC.
+            if macs := {pair.mac for pair in group.allowed if pair.mac is not None}:
+                pairs["networks", name, "portgroups", group_name, "allowed"] = len(macs) * len(spec.subnets)
+    return Usage(pairs.total(), pairs.most_common(1)[0][0]) if pairs else Usage()
+
+
+_LIMIT = FlowLimit(
+    MAX_ALLOWED_PAIRS,
+    _measure_allowed_pairs,
+    (
+        "this topology has too many MAC/IP address pairs in its 'allowed' lists: there are "
+        "{amount} pairs, but the limit is {limit}"
+    ),
+    (
+        "list fewer MAC addresses under 'allowed' on this interface, or set 'port_security: false' "
+        "on it. This interface has the most combinations of MAC and IP addresses"
+    ),
+    order=40,
+)
+
+HOOKS = BudgetHooks(limits=(_LIMIT,))

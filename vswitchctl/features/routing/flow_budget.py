@@ -1,0 +1,48 @@
+"""Count and limit the copies of static routes."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from vswitchctl.compiler.flow_limits import BudgetHooks, FlowLimit, Usage
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.routing import networks_of
+
+MAX_ROUTE_COPIES = 30_000
+"""Maximum number of copies of static routes on one host. A router's first bridge does not count."""
+
+
+def _measure_route_copies(topology: Topology) -> Usage:
+    """Count the copies of static routes on the host that has the most."""
+    routers = {name: router for name, router in topology.routers.items() if router.routes}
+    if not routers:
+        return Usage()
+    links, hosts = wires(topology), placement(topology)
+    host_copies, router_copies = Counter[str | None](), Counter[str]()
+    for name, router in routers.items():
+        for host, bridges in Counter(map(hosts.get, links.entry_bridges(networks_of(router)))).items():
+            host_copies[host] += len(router.routes) * (bridges - 1)
+            router_copies[name] += len(router.routes) * (bridges - 1)
+    if not host_copies:
+        return Usage()
+    return Usage(max(host_copies.values()), ("routers", router_copies.most_common(1)[0][0], "routes"))
+
+
+_LIMIT = FlowLimit(
+    MAX_ROUTE_COPIES,
+    _measure_route_copies,
+    (
+        "the static routes of this topology are copied to each bridge that needs them. One host "
+        "would have {amount} route copies, but the limit is {limit}"
+    ),
+    (
+        "summarize the static routes of this router, or link the router's networks to fewer "
+        "bridges. The routes are copied to each of these bridges, and this router needs more "
+        "copies than any other router"
+    ),
+    order=20,
+)
+
+HOOKS = BudgetHooks(limits=(_LIMIT,))
