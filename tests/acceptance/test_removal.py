@@ -29,7 +29,7 @@ from vswitchctl.daemon.cleanup import NO_SWITCH
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.model.state.host_device import host_port, host_port_peer
 from vswitchctl.model.state import ROOT, HostPortSpec, NetlinkState, OvsState, Owner, VethEnd, VethSpec
-from vswitchctl.reconcile.plan import plan_wiring
+from vswitchctl.reconcile.device_diff import plan_wiring
 
 owner, driver = Owner("named", "nodes/wan"), NetlinkDriver()
 ends = (VethEnd(ROOT, name, 1500) for name in sorted([host_port("eth0"), host_port_peer("eth0")]))

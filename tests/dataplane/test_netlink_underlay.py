@@ -10,8 +10,8 @@ from tests.support.switch.netlink_host import NO_OVS, Host, netlink_host, until
 from vswitchctl.model.device_names import underlay_bridge
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import NetlinkState, OvsState, RouteSpec, UnderlaySpec
+from vswitchctl.reconcile.device_diff import plan_wiring
 from vswitchctl.reconcile.host_state import with_underlays
-from vswitchctl.reconcile.plan import plan_wiring
 
 KEY = underlay_bridge("eth1")
 WAY = RouteSpec("198.51.100.2/32", "192.0.2.254")

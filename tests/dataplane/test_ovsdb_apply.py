@@ -15,7 +15,7 @@ from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, datab
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, change, port, remove, remove_all
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.model.state.resources import BondSpec, Foreign, OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.reconcile.plan import difference
+from vswitchctl.reconcile.device_diff import difference
 
 pytestmark = pytest.mark.default
 

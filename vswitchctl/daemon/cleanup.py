@@ -14,7 +14,7 @@ from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
-from vswitchctl.reconcile.plan import plan_wiring
+from vswitchctl.reconcile.device_diff import plan_wiring
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 

@@ -14,11 +14,11 @@ from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner, PortKey, Remark, whole_topology
 from vswitchctl.reconcile.backoff import BackOff
+from vswitchctl.reconcile.device_diff import WiringPlan, cuts_off, leaving_first, under_ports
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.held import without_held_pairs
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Outcome, outcomes
-from vswitchctl.reconcile.plan import WiringPlan, cuts_off, leaving_first, under_ports
 from vswitchctl.reconcile.protocol import Begin, Progress
 from vswitchctl.time_scale import scaled
 

@@ -10,7 +10,6 @@ from threading import Lock
 from vswitchctl.drivers.openflow import ObservedFlows, OpenFlowDriver
 from vswitchctl.drivers.openflow.driver import SESSION_TIMEOUT
 from vswitchctl.errors import RetryableError, Unreachable
-from vswitchctl.features.conntrack.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.model.flow import FlowKey, FlowTable, PartedTable, cookie, table_id
 from vswitchctl.model.meter import MeterTable, limits_packet_ins, supported_meters
 from vswitchctl.model.state.resources import DesiredState, Owner
@@ -20,6 +19,7 @@ from vswitchctl.pipeline.zones import ZoneUse, zone_uses
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.passes import Doings, diff
 from vswitchctl.reconcile.protocol import Begin, Ovs
+from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.time_scale import scaled
 
 NEW_SECONDS = scaled(1.0)

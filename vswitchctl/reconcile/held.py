@@ -24,7 +24,7 @@ from vswitchctl.model.state.resources import (
     PortKey,
     TunnelEnds,
 )
-from vswitchctl.reconcile.plan import WiringPlan, lost_uplinks
+from vswitchctl.reconcile.device_diff import WiringPlan, lost_uplinks
 
 State = TypeVar("State", NetlinkState, OvsState)
 

@@ -35,8 +35,8 @@ from vswitchctl.model.state.resources import (
     carries_tunnels,
 )
 from vswitchctl.reconcile.containment import ContainedCompiler
+from vswitchctl.reconcile.device_diff import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.host_protection import HostProtection
-from vswitchctl.reconcile.plan import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled

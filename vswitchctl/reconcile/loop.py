@@ -17,7 +17,6 @@ from typing import Final
 
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
-from vswitchctl.features.conntrack.reused_zones import Zones
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
@@ -31,6 +30,7 @@ from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher, parts
 from vswitchctl.reconcile.protocol import IntentStore, Progress
 from vswitchctl.reconcile.remote.switches import RemoteSwitches
+from vswitchctl.reconcile.reused_zones import Zones
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
 

@@ -29,7 +29,7 @@ from vswitchctl.model.state.resources import (
     VethEnd,
     VethSpec,
 )
-from vswitchctl.reconcile.plan import WiringPlan, plan_wiring
+from vswitchctl.reconcile.device_diff import WiringPlan, plan_wiring
 
 NETNS = Path("/run/netns")
 PATIENCE = 30.0

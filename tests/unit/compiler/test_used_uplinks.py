@@ -30,8 +30,8 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.planning.refuse_uplinks import refuse_used_uplinks
+from vswitchctl.reconcile.device_diff import cuts_off, lost_uplinks, plan_wiring
 from vswitchctl.reconcile.host_state import HostState, HostUses
-from vswitchctl.reconcile.plan import cuts_off, lost_uplinks, plan_wiring
 
 OWNER = Owner("t", "nodes/br")
 PORT = PortKey("br", "eth1")

@@ -14,7 +14,6 @@ from vswitchctl.drivers.openflow import ObservedFlows
 from vswitchctl.drivers.openflow.meters import ObservedMeters
 from vswitchctl.drivers.openflow.observed import FlowFailure
 from vswitchctl.errors import Unreachable
-from vswitchctl.features.conntrack.reused_zones import Zones
 from vswitchctl.model.flow import FlowKey, FlowTable, cookie
 from vswitchctl.model.state.resources import DesiredState, Facts, OvsState
 from vswitchctl.model.topology import Topology
@@ -23,6 +22,7 @@ from vswitchctl.pipeline.zones import zone_uses
 from vswitchctl.reconcile import flow_replica
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.flow_replica import FlowReplica
+from vswitchctl.reconcile.reused_zones import Zones
 
 ZONE = 1
 """The conntrack zone of the only interface that needs one."""

@@ -29,7 +29,6 @@ from vswitchctl.drivers.processes.supervisor_process import unsupervised
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.features.conntrack.doctor import full_interface
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.conntrack.zone_limits import users_of
 from vswitchctl.features.tunnels.doctor import sizes
 from vswitchctl.intent.database import IntentDatabase
@@ -60,6 +59,7 @@ from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.rehearsal import refused_flows
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.libvirt_networks import own_networks

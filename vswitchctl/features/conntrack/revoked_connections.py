@@ -16,7 +16,6 @@ from functools import cache, partial
 from vswitchctl.drivers.conntrack.dump import connections_in
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.nat.outdated_connections import changed_translations
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
@@ -27,6 +26,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parsed
 from vswitchctl.topology.queries.traffic_classes import Traffic
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members

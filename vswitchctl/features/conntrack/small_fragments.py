@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 from vswitchctl.drivers.conntrack.fragments import allow_small_fragments
 from vswitchctl.errors import UserError
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)

@@ -11,10 +11,10 @@ from vswitchctl.diagnostics.tracing.path import Appctl
 from vswitchctl.drivers.conntrack.dump import connections_in
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import UserError
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.conntrack.zone_users import Translates, ZoneUser, translating_routers, zone_users
 from vswitchctl.model.state.conntrack import ENDED, Connection, Ends
 from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, EndsView, FlushView
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 
 MOST = 20_000
 """Maximum connections in one answer. A view takes about 2 KiB of memory."""

@@ -20,7 +20,6 @@ from typing import NamedTuple
 
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits
 from vswitchctl.errors import UserError
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.conntrack import ZoneCount
@@ -29,6 +28,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)

@@ -13,11 +13,11 @@ from typing import Final, NamedTuple
 from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
 from vswitchctl.errors import Unreachable
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter, pooled
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)

@@ -10,10 +10,10 @@ import logging
 import time
 from collections.abc import Callable
 
-from vswitchctl.features.conntrack.reused_zones import bridge_of_each
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)

@@ -19,7 +19,6 @@ from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
 from vswitchctl.features.acl.compile import AclSets, acl_rules, distinct
 from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs, over_budget
-from vswitchctl.features.conntrack.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.rows import to_part
@@ -35,6 +34,7 @@ from vswitchctl.pipeline.cookies import cookie, resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO
 from vswitchctl.pipeline.zones import zone_uses
+from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.topology.loading.marked_data import Path, Place
 from vswitchctl.topology.queries.hashed_numbers import set_numbers
 

@@ -32,7 +32,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.reconcile.plan import difference, plan_wiring
+from vswitchctl.reconcile.device_diff import difference, plan_wiring
 from vswitchctl.topology import (
     dump_graphml,
     dump_json,

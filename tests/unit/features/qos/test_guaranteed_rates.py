@@ -32,7 +32,7 @@ from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.pipeline.meters import meter_text
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.refuse import refuse_unenforced
-from vswitchctl.reconcile.plan import difference
+from vswitchctl.reconcile.device_diff import difference
 from vswitchctl.topology.validate import validate
 
 KERNEL = Facts(system_datapath=True)
