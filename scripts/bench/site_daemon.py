@@ -19,11 +19,7 @@ before_imports()
 
 from stand_ins import Devices, NetlinkStandIn, OvsStandIn
 
-from vswitchctl.daemon import main, process, switch
-
-main.import_fastapi()
-
-from vswitchctl.daemon import serving
+from vswitchctl.daemon import main, process, serving, switch
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.settings import Settings

@@ -89,12 +89,9 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
 
 def test_models_are_built_when_they_are_first_used() -> None:
     program = """if True:
-        from vswitchctl.daemon import main
-        main.import_fastapi()
         import vswitchctl.daemon.serving
-        from fastapi.openapi.models import Contact
         from vswitchctl.model.views.common import Problem
-        assert not (Contact.__pydantic_complete__ or Problem.__pydantic_complete__)
+        assert not Problem.__pydantic_complete__
         assert Problem(title="", status=404).status == 404
         assert Problem.__pydantic_complete__
     """

@@ -37,7 +37,7 @@ from vswitchctl.planning.node_check import NodeCheck
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.progress import Operations
 from vswitchctl.planning.writer import TopologyWriter
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.settings import Settings
 from vswitchctl.vms.inventory import VmService
 
@@ -54,7 +54,7 @@ class Host:
         self,
         host: str,
         store: Database,
-        loop: Loop,
+        loop: LoopHandle,
         apps: Sequence[App],
         log: AclLog,
         appctl: Unixctl,
@@ -77,7 +77,7 @@ class Host:
         self.store = store
         self.planner = Planner(store.read, loop, apps, store.hosts)
         self.acl_log = log
-        self._doctor, self._loop_lock = doctor, loop.lock
+        self._doctor, self._loop = doctor, loop
         running = Operations(loop, log.journal)
         self.operations = Everywhere(host, running, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, log.journal)
@@ -107,7 +107,7 @@ class Host:
         health = self.health.views()
         switch_stopped = is_switch_stopped(health)
         found = (*health_findings(health), *self._doctor(switch_stopped))
-        if switch_stopped or self._loop_lock.hang() is not None:  # The remaining checks use the drivers.
+        if switch_stopped or self._loop.snapshot().hang is not None:  # The remaining checks use the drivers.
             return found
         try:
             found = (*found, *protection_findings(self.protections.views()))

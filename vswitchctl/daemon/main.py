@@ -8,11 +8,8 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
 from functools import partial
-from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
-
-from pydantic import BaseModel, ConfigDict
 
 from vswitchctl.api.http.tls import TlsFiles, peer_address
 from vswitchctl.compiler.compile import Compiler
@@ -114,7 +111,6 @@ def run(settings: Settings, switch: Switch) -> None:
         stack.callback(thread.join, timeout=STOP_SECONDS)
         stack.callback(loop.stop)
         # Imported here: it takes as long as the first flow dump, which runs meanwhile.
-        import_fastapi()
         from vswitchctl.daemon.serving import serve_api
 
         after_imports()
@@ -122,13 +118,6 @@ def run(settings: Settings, switch: Switch) -> None:
             settings, apps, switch.place, loop, store, whole, reporter, log, instruments, restart_events
         )
         serve_api(core, mark, listening, stack)
-
-
-def import_fastapi() -> None:
-    """Import it with its models of OpenAPI documents built when a document is first asked for."""
-    BaseModel.model_config = ConfigDict(defer_build=True)
-    import_module("fastapi")
-    BaseModel.model_config = ConfigDict()
 
 
 def _supervise(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:

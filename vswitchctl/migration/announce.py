@@ -24,7 +24,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import link_name, links_of, split_end
 from vswitchctl.model.views.connections import MacView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 LOG = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ class Announcer:
     """For the mover's thread alone."""
 
     host: str
-    loop: Loop
+    loop: LoopHandle
     peers: Peers
     _behind: dict[_Key, _Behind] = field(default_factory=dict)
     _known: set[_Key] | None = None
@@ -117,7 +117,7 @@ class Announcer:
 
     def _ports(self, guest: Guest, stored: Stored) -> Iterator[tuple[str, tuple[str, int]]]:
         """Interface, and bridge and number of its port."""
-        last, _ = self.loop.current()
+        last = self.loop.snapshot().last_pass
         numbers = {} if last.ovs is None else last.ovs.ofports
         links = {
             Owner(guest.topology, f"links/{link_name(link)}"): end

@@ -24,8 +24,8 @@ from vswitchctl.migration.namespaces import namespaces
 from vswitchctl.migration.state_machine import Guest, desired_reports
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
@@ -42,7 +42,7 @@ class MigrationCoordinator(Watcher):
 
     host: str
     store: IntentDatabase
-    loop: Loop
+    loop: LoopHandle
     migrations: MigrationHistory
     announcer: Announcer
     arriving: ConnectionReceiver
@@ -79,7 +79,7 @@ class MigrationCoordinator(Watcher):
         self.migrations.aborted(migration)
         self.wake()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """A reconcile pass may have made the port of an incoming guest."""
         if after.changes or not same(_ports(before), _ports(after)):
             self.wake()
@@ -119,7 +119,7 @@ class MigrationCoordinator(Watcher):
     def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
         """VMs of topologies with several hosts, this one among them."""
         observed = ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
-        last, _ = self.loop.current()
+        last = self.loop.snapshot().last_pass
         ports = {} if last.ovs is None else last.ovs.ofports
         documents, desired = self.store.documents(), last.desired.ovs.ports
         return self._machines.guests(documents, observed, desired, ports, moves, arrivals, coming)
@@ -139,14 +139,14 @@ class MigrationCoordinator(Watcher):
     ) -> Iterator[Guest]:
         if not (moves or sent or coming):
             return iter(())
-        last, _ = self.loop.current()
+        last = self.loop.snapshot().last_pass
         ports = {} if last.ovs is None else last.ovs.ofports
         made = {spec.owner for key, spec in last.desired.ovs.ports.items() if key in ports}
         return namespaces(self.host, sent, moves, coming, self.store.documents(), self.store.read(), made)
 
     def _flows(self, guest: Guest) -> int:
         """Number of flows for its ports."""
-        last, _ = self.loop.current()
+        last = self.loop.snapshot().last_pass
         topology = self.store.read()[guest.topology].topology
         return port_flows(topology, guest.node, last.desired.flows.values())
 

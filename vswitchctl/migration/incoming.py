@@ -26,7 +26,8 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
@@ -73,7 +74,7 @@ class ConnectionReceiver:
     """Thread-safe. done: called, by the thread, when `tell` has news."""
 
     read: Callable[[], Intent]
-    loop: Loop
+    loop: LoopHandle
     peers: Peers
     appctl: Unixctl
     _done: Callable[[], None] = lambda: None
@@ -137,6 +138,10 @@ class ConnectionReceiver:
 
     # -- the thread --------------------------------------------------------------------------------------
 
+    @property
+    def _transferred_zones(self) -> frozenset[int]:
+        return self.loop.snapshot().fact(TRANSFERRED_ZONES)
+
     def _look(self) -> float | None:
         """See `Worker`."""
         try:
@@ -149,7 +154,7 @@ class ConnectionReceiver:
                 self._done()
         if not answered:
             return RETRY_SECONDS
-        if self._coming or self.loop.state.carried:
+        if self._coming or self._transferred_zones:
             return RENEWAL_SECONDS
         if time.monotonic() < self._began + PREPARE_SECONDS:
             return PREPARE_SECONDS
@@ -165,7 +170,7 @@ class ConnectionReceiver:
                 if interface is None:
                     continue
                 # A new port gets an empty zone with it, which a reconcile pass has to have prepared.
-                ported = guest.ported and self.loop.zones.has(zone, interface.owner)
+                ported = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
                 is_local, over = ported and guest.at == self.loop.host, guest.state is GuestState.ABSENT
                 if is_local or (ported and time.monotonic() - interface.read >= REFRESH):
                     replied = self._take(interface, zone, is_local)
@@ -193,8 +198,7 @@ class ConnectionReceiver:
 
     def _take(self, interface: _IncomingInterface, zone: int, is_local: bool) -> bool:
         """Transfer an interface's connections; False where that fails."""
-        if zone not in self.loop.state.carried:
-            self.loop.carry({zone})
+        self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones | {zone})
         try:
             transfer = self._transfer(interface, zone, is_local)
         except VswitchctlError as error:
@@ -242,14 +246,14 @@ class ConnectionReceiver:
 
     def _settle(self) -> None:
         """Drop the renewal flows of zones in which every connection has been renewed."""
-        table = connection_table(self.loop, self.appctl) if self.loop.state.carried else None
+        table = connection_table(self.loop, self.appctl) if self._transferred_zones else None
         if table is None:
             return
         intent = self.read()
         waiting = {intent[name].zones.get(end) for name, end in self._coming if name in intent}
-        renewed = {zone for zone in self.loop.state.carried - waiting if not unrenewed(table.read(zone))}
+        renewed = {zone for zone in self._transferred_zones - waiting if not unrenewed(table.read(zone))}
         if renewed:
-            self.loop.settle_carried(renewed)
+            self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones - renewed)
             with self._lock:
                 self._renewed |= renewed
                 self._news = True

@@ -18,7 +18,7 @@ from vswitchctl.errors import NotFound, Unreachable
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.plurals import counted
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 LEAVING = "/api/v1/connections/leaving"
 
@@ -26,9 +26,9 @@ KEPT = 64
 """Maximum number of readings kept for differences, one an interface; without its own, one is sent whole."""
 
 
-def connection_table(loop: Loop, appctl: Unixctl) -> Conntrack | None:
+def connection_table(loop: LoopHandle, appctl: Unixctl) -> Conntrack | None:
     """This host's conntrack table; None where it has no bridge."""
-    last, _ = loop.current()
+    last = loop.snapshot().last_pass
     for name, spec in sorted(last.desired.ovs.bridges.items()):
         if name in last.desired.flows and not spec.far:
             return Conntrack(spec.datapath_type, name, loop.openflow, appctl)
@@ -68,7 +68,7 @@ def _strange(host: str, reason: str) -> Unreachable:
 class ConnectionSender:
     """Thread-safe. Replies with all entries, or with the changes since a reading."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop, appctl: Unixctl) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:
         self._read = read
         self._loop = loop
         self._appctl = appctl

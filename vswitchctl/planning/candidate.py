@@ -15,14 +15,16 @@ from vswitchctl.model.state.resources import (
     PortKey,
     carries_tunnels,
 )
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.sharing import sharing
 
 _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an installed app. Nothing was changed"
 
 
-def desired_with(loop: Loop, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
-    """Return the desired state with the candidate. The caller must hold the loop's lock.
+def desired_with(
+    loop: LoopHandle, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
+) -> DesiredState:
+    """Return the desired state with the candidate. The caller must pause the loop.
 
     Ports that do not exist yet have the numbers that they will request. The loop's compiler caches the parts
     that the candidate does not change, so the cost depends on the size of the change.
@@ -30,21 +32,20 @@ def desired_with(loop: Loop, candidate: Stored, ovs: ObservedOvs, netlink: Obser
     Raises InternalError if the candidate does not compile, or makes another topology fail. A topology that
     already fails without the candidate does not cause this error.
     """
-    stored = {name: one for name, one in loop.store.read().items() if one.concerns(loop.host)}
+    stored = {name: one for name, one in loop.read_intent().items() if one.concerns(loop.host)}
     known = stored.get(candidate.topology.name)
     if known is not None:
         candidate = replace(candidate, topology=sharing(candidate.topology, known.topology))
     intent = {**stored, candidate.topology.name: candidate}
-    loop.state.expect(candidate.topology.name)
-    desired = loop.state.compile(intent, ovs, netlink)
+    name = candidate.topology.name
+    desired = loop.preview.compile(intent, ovs, netlink, planned=name)
     if desired.pending:
         ovs = replace(ovs, ofports={**ovs.ofports, **dict(_numbers(desired, ovs.ofports))})
-        desired = loop.state.compile(intent, ovs, netlink)
-    name = candidate.topology.name
+        desired = loop.preview.compile(intent, ovs, netlink, planned=name)
     if name in desired.faults:
         raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
-    broken = desired.faults.keys() - loop.current()[0].desired.faults.keys()
-    if broken and (broken := broken - loop.state.compile(stored, ovs, netlink).faults.keys()):
+    broken = desired.faults.keys() - loop.snapshot().last_pass.desired.faults.keys()
+    if broken and (broken := broken - loop.preview.compile(stored, ovs, netlink, planned=name).faults.keys()):
         other = min(broken)
         raise InternalError(
             (

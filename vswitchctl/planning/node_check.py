@@ -11,14 +11,14 @@ from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.topology import split_end
 from vswitchctl.planning.refuse import refuse_bypassed, refuse_conflicts, refuse_taken_nics
 from vswitchctl.planning.vm_protection import refuse_lost_protection
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.single_node import change_of
 
 
 class NodeCheck:
     """Thread-safe: holds the loop's lock while it reads the host."""
 
-    def __init__(self, store: Database, loop: Loop) -> None:
+    def __init__(self, store: Database, loop: LoopHandle) -> None:
         self._store = store
         self._loop = loop
 
@@ -32,10 +32,10 @@ class NodeCheck:
         nodes = {one: node for one, node in after.nodes.items() if one in names}
         alone = after.model_copy(update={"nodes": nodes, "links": change.links})
         candidate = replace(stored, topology=alone, document=None, members=())
-        with loop.lock:
+        with loop.paused():
             ovs = loop.ovs.read()
-            netlink = loop.state.read_netlink(ovs)
-            vms = loop.state.facts(ovs, netlink).vms
+            netlink = loop.preview.read_netlink(ovs)
+            vms = loop.preview.facts(ovs, netlink).vms
         refuse_conflicts(candidate, intent, netlink, ovs, loop.host)
         here = local_part(alone, loop.host, stored.home)
         refuse_lost_protection(here, stored.declared, vms)

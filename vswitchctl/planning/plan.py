@@ -47,7 +47,7 @@ from vswitchctl.planning.remote import RemotePlanner
 from vswitchctl.planning.view import machine_view
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import lost_members, machine_warnings, refuse_lost_protection
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.rehearsal import refuse_flows
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
@@ -93,7 +93,7 @@ class Planner:
     def __init__(
         self,
         read: Callable[[], Intent],
-        loop: Loop,
+        loop: LoopHandle,
         apps: Sequence[App],
         hosts: Callable[[], Mapping[str, StoredHost]],
     ) -> None:
@@ -110,7 +110,7 @@ class Planner:
         """Raises InvalidTopology, and Conflict where the host cannot be as the document says."""
         intent = self._read()
         candidate = self._candidate(document, intent)
-        with self._loop.lock:
+        with self._loop.paused():
             self._desired(candidate, self._here(document.topology, candidate), intent, self._observed())
         self._remote.plan(candidate, intent, flows=False)
 
@@ -129,7 +129,7 @@ class Planner:
         if known is not None and members is not known.members:
             settled = _placed(unjoined, replace(known, members=members))
         declared = self._here(document.topology, candidate)
-        with self._loop.lock:
+        with self._loop.paused():
             host = self._observed()
             desired = self._desired(candidate, declared, intent, host)
             view = self._view(candidate, desired, host, flows=flows)
@@ -154,8 +154,8 @@ class Planner:
 
     def _observed(self) -> _Host:
         ovs = self._loop.ovs.read()
-        netlink = self._loop.state.read_netlink(ovs)
-        return _Host(ovs, netlink, self._loop.state.facts(ovs, netlink))
+        netlink = self._loop.preview.read_netlink(ovs)
+        return _Host(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
     def _candidate(self, document: TopologyDocument, intent: Intent) -> Stored:
         """As it would be stored now, with each guest and namespace that migrated where it is.
@@ -236,20 +236,20 @@ class Planner:
 
     def _beside(self, name: str) -> list[TunnelEnds]:
         """What the tunnels of all other topologies need of this host."""
-        return [ends for ends in self._loop.current()[0].desired.ends if ends.owner.topology != name]
+        return [ends for ends in self._loop.snapshot().last_pass.desired.ends if ends.owner.topology != name]
 
     def _underlay_without(self, name: str, facts: Facts) -> DesiredState:
         """Return the underlay that remains without a topology."""
         try:
             return UnderlayCompiler(self._apps).compile(self._beside(name), facts)
         except Exception:
-            if not self._loop.current()[0].desired.faults:
+            if not self._loop.snapshot().last_pass.desired.faults:
                 raise
             return DesiredState()  # The loop reports this error, and a destroy may be the remedy.
 
     def plan_destroy(self, name: str) -> PlanView:
         """What a destroy would do now. Raises NotFound."""
-        with self._loop.lock:
+        with self._loop.paused():
             stored = find(self._read(), name)
             host = self._observed()
             left = self._underlay_without(name, host.facts)

@@ -26,8 +26,9 @@ from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.plurals import counted
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher
+from vswitchctl.reconcile.snapshot import Snapshot
 
 KEPT = 256
 """Operations remembered; the oldest go first."""
@@ -48,7 +49,7 @@ class _Operation:
 class Operations(Watcher):
     """Thread-safe. Watches the loop, and records the progress of each in the event journal."""
 
-    def __init__(self, loop: Loop, journal: Journal | None = None) -> None:
+    def __init__(self, loop: LoopHandle, journal: Journal | None = None) -> None:
         self._loop = loop
         self._journal = journal or Journal()
         self._lock = threading.Condition()
@@ -57,7 +58,7 @@ class Operations(Watcher):
         self._at_end: dict[object, tuple[str, Callable[[], None]]] = {}
         with self._lock:
             loop.watch(self)
-            self._passed = loop.current()[0].number
+            self._passed = loop.snapshot().last_pass.number
 
     def moment(self) -> int:
         """To take before storing a change: passes that have begun by then do not count for it."""
@@ -120,7 +121,7 @@ class Operations(Watcher):
             )
             self._tell(EventKind.OPERATION_STEP, view, message, step=step.name, total=step.total)
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Record the end of operations that this pass settles."""
         with self._lock:
             self._passed = after.number
@@ -138,7 +139,8 @@ class Operations(Watcher):
                     f"unknown operation '{operation_id}'",
                     "check the ID, and note that the daemon forgets all operations when it restarts",
                 )
-            last, step = self._loop.current()
+            snapshot = self._loop.snapshot()
+            last, step = snapshot.last_pass, snapshot.step
             if operation.view.state not in FINISHED and last.number <= self._passed:
                 operation = replace(operation, view=_look(operation, last, step))
                 self._all[operation_id] = operation
@@ -205,12 +207,12 @@ class Operations(Watcher):
                 return view
             self._loop.wait(state, left)
 
-    def _counted(self, timeout: float) -> tuple[Pass, PassStep]:
+    def _counted(self, timeout: float) -> Snapshot:
         """The loop's state, once its last pass counts or after `timeout` seconds."""
-        last, step = self._loop.current()
+        snapshot = self._loop.snapshot()
         with self._lock:
-            self._lock.wait_for(lambda: last.number <= self._passed, timeout)
-        return last, step
+            self._lock.wait_for(lambda: snapshot.last_pass.number <= self._passed, timeout)
+        return snapshot
 
 
 def _look(operation: _Operation, last: Pass, step: PassStep) -> OperationView:

@@ -18,16 +18,16 @@ from vswitchctl.model.views.plan import PlanView
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.refuse import refuse_conflicts
 from vswitchctl.planning.view import machine_view
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import diff
+from vswitchctl.reconcile.diff import diff
+from vswitchctl.reconcile.handle import LoopHandle
 
-Reached = AbstractContextManager[Loop]
+Reached = AbstractContextManager[LoopHandle]
 
 
 class RemotePlanner:
     """Thread-safe."""
 
-    def __init__(self, loop: Loop, apps: Sequence[App]) -> None:
+    def __init__(self, loop: LoopHandle, apps: Sequence[App]) -> None:
         self._loop = loop
         self._apps = apps
 
@@ -79,11 +79,11 @@ class RemotePlanner:
         with reached as there:
             try:
                 ovs = there.ovs.read()
-                netlink = there.state.read_netlink(ovs)
+                netlink = there.preview.read_netlink(ovs)
                 if known:
                     _require_sessions(switch, there, ovs)
                 refuse_conflicts(candidate, intent, netlink, ovs, place)
-                facts = there.state.facts(ovs, netlink)
+                facts = there.preview.facts(ovs, netlink)
                 desired = compile_topology(candidate, facts, self._apps)
                 if desired.pending:
                     desired = compile_topology(candidate, provisional(desired, facts), self._apps)
@@ -96,7 +96,7 @@ class RemotePlanner:
                 raise Conflict(f"nodes/{_some(switch)}: {error.message}", error.remedy) from error
 
 
-def _require_sessions(switch: RemoteSwitch, there: Loop, ovs: ObservedOvs) -> None:
+def _require_sessions(switch: RemoteSwitch, there: LoopHandle, ovs: ObservedOvs) -> None:
     """Raise Unreachable at once where a session is lost: reconnects go on in the background."""
     for bridge in switch.sessions:
         if bridge in ovs.owned.bridges and not there.openflow.connected(bridge):
@@ -107,7 +107,7 @@ def _left(switch: RemoteSwitch, reached: Reached, stored: Stored) -> PlanView:
     with reached as there:
         try:
             ovs = there.ovs.read()
-            netlink = there.state.read_netlink(ovs)
+            netlink = there.preview.read_netlink(ovs)
             _require_sessions(switch, there, ovs)
             return machine_view(there, stored, DesiredState(), netlink, ovs, flows=False)
         except (Unreachable, ApplyError) as error:
@@ -130,7 +130,7 @@ def _some(switch: RemoteSwitch) -> str:
 
 
 def _refuse_incapable(
-    place: str, there: Loop, ovs: ObservedOvs, desired: DesiredState, *, known: bool
+    place: str, there: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
 ) -> None:
     """Raise Conflict where a switch could not do what its flows say. Raises Unreachable, ApplyError.
 
@@ -159,7 +159,7 @@ def _refuse_incapable(
                 _refuse_flows(name, there, desired)
 
 
-def _refuse_meters(bridge: str, there: Loop, desired: DesiredState) -> None:
+def _refuse_meters(bridge: str, there: LoopHandle, desired: DesiredState) -> None:
     meters = [meter for meter in desired.meters.get(bridge, {}) if not limits_packet_ins(meter)]
     most = there.meters(bridge).most if meters else 0
     if meters and most < max(meters):
@@ -172,7 +172,7 @@ def _refuse_meters(bridge: str, there: Loop, desired: DesiredState) -> None:
         )
 
 
-def _refuse_flows(bridge: str, there: Loop, desired: DesiredState) -> None:
+def _refuse_flows(bridge: str, there: LoopHandle, desired: DesiredState) -> None:
     """Rehearses the very flows that the bridge would get."""
     delta = diff(desired.flows.get(bridge, {}), there.flows(bridge).owned)
     flows = {**delta.add, **{key: value for key, (_, value) in delta.change.items()}}

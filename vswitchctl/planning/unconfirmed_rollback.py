@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import Forbidden, NotFound, Outdated, VswitchctlError
 from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.views.events import EventKind, NewEvent
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
@@ -57,7 +57,7 @@ class UnconfirmedChanges(Worker, Watcher):
         self._settled: frozenset[Unconfirmed] = frozenset()
         self._complaint = ""
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         self.wake()
 

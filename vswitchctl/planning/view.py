@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
-from vswitchctl.model.flow import FlowKey, FlowValue, PartedTable
 from vswitchctl.model.meter import supported_meters
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.domains import VmFacts
@@ -13,8 +12,8 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs
 from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.planning.vm_protection import limits_left_off
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Delta, diff
+from vswitchctl.reconcile.diff import diff
+from vswitchctl.reconcile.handle import LoopHandle
 
 
 def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[str]:
@@ -47,20 +46,8 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
         yield ". ".join([move, *moved, confirm, rename])
 
 
-def _flow_delta(
-    loop: Loop, bridge: str, desired: PartedTable | None, there: bool
-) -> Delta[FlowKey, FlowValue]:
-    """What a bridge's flows lack: where they were in sync, parts that differ are compared alone."""
-    observed = loop.flows(bridge).owned if there else {}
-    settled = loop.replica.settled(bridge) if there else None
-    if settled is None or desired is None:
-        return diff({} if desired is None else desired.whole, observed)
-    was, now = desired.changed_since(settled)
-    return diff(now, was)
-
-
 def machine_view(
-    loop: Loop,
+    loop: LoopHandle,
     stored: Stored,
     desired: DesiredState,
     netlink: ObservedNetlink,
@@ -75,7 +62,7 @@ def machine_view(
     Raises Unreachable.
     """
     name = stored.topology.name
-    wiring = loop.state.plan(desired.netlink, desired.ovs, netlink, ovs)
+    wiring = loop.preview.diff_devices(desired, netlink, ovs)
     changes = [c for c in wiring if c.owner.topology == name]
     released = {str(c.key) for c in changes if c.kind is Kind.TAP and c.action is Action.REMOVE}
     if released and vms is not None:
@@ -92,7 +79,8 @@ def machine_view(
         change = diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
         views.extend(meter_changes(bridge, change, desired.meter_owners, stored))
         foreign += [f"meter {bridge}:{one}" for one in (meters.foreign if meters is not None else ())]
-        delta = _flow_delta(loop, bridge, desired.flows.get(bridge), bridge in ovs.owned.bridges)
+        observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
+        delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
         if delta:
             counts.append(
                 FlowCount(

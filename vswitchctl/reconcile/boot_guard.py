@@ -17,7 +17,7 @@ from vswitchctl.drivers.boot_records import BootRecords
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.host_device import AwaitedUse, DeviceUse, host_port
 from vswitchctl.model.state.resources import DesiredState, Device
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
@@ -75,7 +75,7 @@ class BootGuard(Watcher):
                 uses[nic] = replace(use, awaited=AwaitedUse(tuple(sorted(expected)), record))
         return uses
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Update the records if the uplinks or their devices have changed."""
         desired = after.desired
         # A topology that does not compile lists no uplinks, but the host still needs their records.

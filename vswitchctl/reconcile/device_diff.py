@@ -20,7 +20,7 @@ from vswitchctl.model.state.resources import (
     Owner,
     PortKey,
 )
-from vswitchctl.reconcile.passes import Delta, diff
+from vswitchctl.reconcile.diff import Delta, diff
 
 
 @dataclass(frozen=True, slots=True)

@@ -88,9 +88,9 @@ class DevicePass:
         self._intent = intent
         self._failures: dict[Owner, str] = {}
         self._tried: set[Owner] = set()
-        self._attempted = flows.doings.changes
+        self._attempted = flows.pass_changes.changes
         self._before = self._plan()
-        flows.doings.found = self.ovs
+        flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
         # Open vSwitch first: a port that has a number in this read had its device opened before.
@@ -158,10 +158,10 @@ class DevicePass:
 
         A port that is deleted between the reads of Open vSwitch and of the kernel is one of these.
         """
-        doings = self._flows.doings
-        if doings.found is not None:
-            left = {key: number for key, number in doings.found.ofports.items() if key not in ports}
-            doings.found = replace(doings.found, ofports=left)
+        pass_changes = self._flows.pass_changes
+        if pass_changes.found is not None:
+            left = {key: number for key, number in pass_changes.found.ofports.items() if key not in ports}
+            pass_changes.found = replace(pass_changes.found, ofports=left)
 
     def _is_connected(self, change: Change) -> bool:
         """Whether an uplink and the host's port in its place are ports of the switch: else the host stays."""

@@ -18,7 +18,8 @@ from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.pipeline.cookies import RULE_BITS
-from vswitchctl.reconcile.passes import Delta, Doings, Pass
+from vswitchctl.reconcile.diff import Delta
+from vswitchctl.reconcile.passes import Pass, PassChanges
 
 SHOWN = 5
 """Maximum number of an entity's resources that are named one by one."""
@@ -45,14 +46,14 @@ class _Found(NamedTuple):
     resource: str = ""
 
 
-def find_drift(before: Pass, after: Pass, doings: Doings) -> tuple[Drift, ...]:
+def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Drift, ...]:
     """Every entity that had drifted when the later pass began, in the order in which the pass found it."""
-    if not before.outcomes or not (doings.changes or doings.flows or doings.meters):
+    if not before.outcomes or not (pass_changes.changes or pass_changes.flows or pass_changes.meters):
         return ()
     seen = (
-        *_devices(before.desired, after.desired, doings.changes),
-        *_flows(before.desired, after.desired, doings.flows),
-        *_meters(before.desired, after.desired, doings.meters),
+        *_devices(before.desired, after.desired, pass_changes.changes),
+        *_flows(before.desired, after.desired, pass_changes.flows),
+        *_meters(before.desired, after.desired, pass_changes.meters),
     )
     of: dict[Owner, list[_Found]] = defaultdict(list)
     for found in seen:

@@ -16,8 +16,9 @@ from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.pipeline.cookies import rule_number, without_rule
 from vswitchctl.pipeline.tables import PUNT, RULE_TABLES
 from vswitchctl.pipeline.zones import ZoneUse, zone_uses
+from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.flow_replica import FlowReplica
-from vswitchctl.reconcile.passes import Doings, diff
+from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
 from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.time_scale import scaled
@@ -43,7 +44,7 @@ class FlowPass:
         """`on_step` is called with a description before each step that waits for a bridge."""
         self._on_step = on_step
         self.replica = replica
-        self.doings = Doings()
+        self.pass_changes = PassChanges()
         self.failures: dict[Owner, str] = {}
         self._openflow = openflow
         self._zones = zones
@@ -224,8 +225,8 @@ class FlowPass:
         if not add and not delta.remove:
             return
         if whole:
-            self.doings.flows.append((bridge, delta))
-        self.doings.sent(bridge, len(add) + len(delta.remove))
+            self.pass_changes.flows.append((bridge, delta))
+        self.pass_changes.sent(bridge, len(add) + len(delta.remove))
         progress = self._begin(f"flows of {bridge}", len(add) + len(delta.remove))
         # Hit counts are kept for rules that no port of the bridge has any more.
         left = {cookie(value) for key, value in delta.remove.items() if table_id(key) in RULE_TABLES}
@@ -257,7 +258,7 @@ class FlowPass:
         delta = diff(supported_meters(self._desired.meters.get(bridge, {}), observed.most), observed.owned)
         put = delta.add | {one: wanted for one, (_, wanted) in delta.change.items()}
         if delta:
-            self.doings.meters.append((bridge, delta))
+            self.pass_changes.meters.append((bridge, delta))
         if put:
             self._apply_meters(bridge, put, delta.change, ())
         if any(map(limits_packet_ins, delta.add)):

@@ -38,6 +38,7 @@ from vswitchctl.reconcile.containment import ContainedCompiler
 from vswitchctl.reconcile.device_diff import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.host_protection import HostProtection
 from vswitchctl.reconcile.protocol import Netlink, Ovs
+from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS, TRANSFERRED_ZONES, SubmittedFacts
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.libvirt_networks import own_networks
@@ -174,10 +175,8 @@ class HostState:
         self.services = services
         self.uplink_devices = uplink_devices
         self.protection = HostProtection(host, netlink, domains)
-        self.carried = frozenset[int]()
-        """Conntrack zones with connections transferred from another host, see `Facts.carried`."""
-        self.stopped = frozenset[int]()
-        """Heartbeats of hosts that cannot take over a gateway, see `features/lan/stopped_standbys.py`."""
+        self.submitted: SubmittedFacts = {}
+        """The facts from background workers. Other threads replace this mapping without the lock."""
         self.underlays: Mapping[str, UnderlaySpec] = {}
         """As declared in the last finished pass."""
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
@@ -221,7 +220,7 @@ class HostState:
         bridges, devices = self._same_bridges(netlink.foreign_bridges), self._same_devices(netlink.addressed)
         datapath, vms = self.system_datapath(ovs), self._same_vms(vms)
         moved = self._same_moved(frozenset(netlink.owned.host_ports))
-        own = bridges, self.host, devices, self.carried
+        own = bridges, self.host, devices, TRANSFERRED_ZONES.value_in(self.submitted)
         return self._facts(
             ovs.ofports, datapath, vms, *own, self._unread, self._unread, moved, self._missing_modules
         )
@@ -264,8 +263,8 @@ class HostState:
         What the host uses uplinks for is not read again: as new ports, they have Open vSwitch for a master.
         """
         heard = ovs.heard
-        if self.stopped:
-            heard = {port: marks - self.stopped for port, marks in heard.items()}
+        if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
+            heard = {port: marks - ignored for port, marks in heard.items()}
         facts = replace(self.facts(ovs, netlink), heard=heard, used=self.uses.known)
         keep = self._expected[0] if time.monotonic() < self._expected[1] else ""
         desired = self._compiler.compile(intent, facts, netlink, ovs, keep)

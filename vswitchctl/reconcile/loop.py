@@ -9,28 +9,30 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from math import inf
-from typing import Final
+from typing import Final, Protocol
 
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.state.host_protection import DeviceProtection
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.pipeline.cookies import rules_of
-from vswitchctl.pipeline.kinds import Kind as FlowKind
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.device_pass import DevicePass
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.flow_replica import FlowReplica
+from vswitchctl.reconcile.handle import LoopHandle, RemoteLoops
 from vswitchctl.reconcile.host_state import HostState
-from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher, parts
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher, parts
+from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import IntentStore, Progress
-from vswitchctl.reconcile.remote.switches import RemoteSwitches
 from vswitchctl.reconcile.reused_zones import Zones
+from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
 
@@ -76,15 +78,25 @@ def _rules(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
     return {one.cookie: one.rule for one in rules_of(changed, stored.places)}
 
 
+class RemotePasses(RemoteLoops, Protocol):
+    """The calls through which a pass of the host includes its remote switches."""
+
+    def follow(self, intent: Intent) -> None:
+        """Run a loop for each remote switch that this host manages."""
+
+    def join(self, done: Pass, pass_changes: PassChanges) -> Pass:
+        """Merge a pass of the host with the latest results of the remote switches."""
+
+
 class Loop:
-    """Drives one host to its desired state. Thread-safe: `mark`, `current`, `wait` and `locked` reads."""
+    """Drives one host to its desired state. `LoopHandle` documents the methods for other threads."""
 
     def __init__(
         self,
         store: IntentStore,
         state: HostState,
         openflow: OpenFlowDriver,
-        remote: RemoteSwitches | None = None,
+        remote: RemotePasses | None = None,
         query_timeout: float = -1,
         replica: FlowReplica | None = None,
     ) -> None:
@@ -100,8 +112,7 @@ class Loop:
         self.remote = remote
         self.zones = Zones()
         self.replica = replica or FlowReplica(openflow)
-        self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
-        """Datapath -> when its last temporary bridge was asked, and what it accepted: `rehearsal.py`."""
+        self.preview = Preview(state, self.replica)
         self.lock = state.lock
         self._query_timeout = query_timeout
         self._wake = threading.Condition()
@@ -110,7 +121,6 @@ class Loop:
         self._backoff = BackOff()
         self._dead_tunnels = DeadTunnels()
         self.failed_ports = frozenset[PortKey]()
-        """The tunnels and uplinks that the last pass counted as failed. New tunnels get time to come up."""
         self._known: Intent = {}
         self._step = PassStep()
         self._pass = Pass()
@@ -123,7 +133,6 @@ class Loop:
     # -- from other threads ------------------------------------------------------------------------------
 
     def mark(self, bridge: str | None = None) -> None:
-        """Mark the state as dirty; with a bridge, its flows must be read again. No I/O."""
         if bridge is not None:
             self.replica.changed(bridge)
         with self._wake:
@@ -131,7 +140,6 @@ class Loop:
             self._wake.notify_all()
 
     def watch(self, watcher: Watcher) -> None:
-        """Call the watcher at every step and pass from now on."""
         with self._wake:
             self._watchers += (watcher,)
 
@@ -143,7 +151,6 @@ class Loop:
 
     @property
     def stopping(self) -> bool:
-        """Whether `stop` was called."""
         return self._stopping
 
     def current(self) -> tuple[Pass, PassStep]:
@@ -151,46 +158,55 @@ class Loop:
         with self._wake:
             return self._hanging or self._pass, self._step
 
+    def snapshot(self) -> Snapshot:
+        with self._wake:
+            return Snapshot(
+                last_pass=self._hanging or self._pass,
+                step=self._step,
+                facts=self.state.submitted,
+                failed_ports=self.failed_ports,
+                zone_users=self.zones.users,
+                dirty_bridges=self.replica.dirty(),
+                hang=self.lock.hang(),
+            )
+
+    def submit(self, fact: Fact[Value], value: Value) -> None:
+        with self._wake:
+            if fact.value_in(self.state.submitted) != value:
+                self.state.submitted = {**self.state.submitted, fact: value}
+                self.mark()
+
     def begun(self) -> int:
-        """The number of the latest pass that has begun; what is stored after that is seen by the next."""
         with self._wake:
             return self._begun
 
-    def wait(self, seen: tuple[Pass, PassStep], timeout: float) -> tuple[Pass, PassStep]:
-        """Block until something differs from what was seen, or for `timeout` seconds."""
-        with self._wake:
-            self._wake.wait_for(lambda: self.current() != seen or self._stopping, timeout)
-            return self.current()
+    def wait(self, seen: Snapshot, timeout: float) -> Snapshot:
+        def has_changed() -> bool:
+            return (self._hanging or self._pass, self._step) != (seen.last_pass, seen.step) or self._stopping
 
-    def at(self, bridge: str) -> Loop:
-        """The loop that manages a bridge: this one, or that of a remote switch."""
+        with self._wake:
+            self._wake.wait_for(has_changed, timeout)
+            return self.snapshot()
+
+    def at(self, bridge: str) -> LoopHandle:
         return (None if self.remote is None else self.remote.at(bridge)) or self
 
     def hangs(self) -> dict[str, Activity]:
-        """Return the hangs of this host's loop and of the loops of its remote switches."""
-        loops = (self, *(() if self.remote is None else self.remote.loops()))
-        return {loop.host: hang for loop in loops if (hang := loop.lock.hang()) is not None}
+        loops: tuple[LoopHandle, ...] = (self, *(() if self.remote is None else self.remote.loops()))
+        return {loop.host: hang for loop in loops if (hang := loop.snapshot().hang) is not None}
 
     def ofports(self) -> Mapping[PortKey, int]:
-        """Our ports' OpenFlow numbers: read now on this host, elsewhere as last seen. Raises Unreachable."""
-        here, seen = self.ovs.read().ofports, self.current()[0].ovs
+        here, seen = self.ovs.read().ofports, self.snapshot().last_pass.ovs
         if self.remote is None or seen is None:
             return here
         far = {key: number for key, number in seen.ofports.items() if self.remote.at(key.bridge)}
         return here | far if far else here  # the same object, so that what is made of it can be shared
 
-    def carry(self, zones: Set[int]) -> None:
-        """Have flows made for zones that receive connections from another host. Returns at once."""
-        with self._wake:
-            self.state.carried |= zones
-        self.mark()
+    def read_intent(self) -> Intent:
+        return self.store.read()
 
-    def settle_carried(self, zones: Set[int]) -> None:
-        """Treat connections transferred into these zones like any other."""
-        if zones:
-            with self._wake:
-                self.state.carried -= zones
-            self.mark()
+    def read_protections(self) -> tuple[DeviceProtection, ...]:
+        return self.state.protection.report()
 
     def give_up(self, reason: str) -> None:
         """Discard all cached state, so that the next pass reads everything anew."""
@@ -198,31 +214,31 @@ class Loop:
         self._publish(replace(self._pass, stale=reason, changes=0))
 
     @contextmanager
-    def held(self) -> Iterator[None]:
-        """Hold off passes meanwhile. Raises Unreachable where the one under way takes too long."""
-        if not self.lock.acquire(timeout=self._query_timeout):
-            raise Unreachable(f"host {self.host} is busy applying changes", "try again later")
-        try:
+    def paused(self) -> Iterator[None]:
+        with self.try_pause(self._query_timeout) as is_paused:
+            if not is_paused:
+                raise Unreachable(f"host {self.host} is busy applying changes", "try again later")
             yield
+
+    @contextmanager
+    def try_pause(self, timeout: float) -> Iterator[bool]:
+        is_paused = self.lock.acquire(timeout=timeout)
+        try:
+            yield is_paused
         finally:
-            self.lock.release()
+            if is_paused:
+                self.lock.release()
 
     def flows(self, bridge: str) -> ObservedFlows:
-        """A bridge's flows as last read; read now where they may have changed. Raises Unreachable.
-
-        The next pass may change the result: hold `lock`, or take a copy under it.
-        """
-        with self.held():
+        with self.paused():
             self.lock.progress()
             return self.replica.flows(bridge)
 
     def meters(self, bridge: str) -> ObservedMeters:
-        """A bridge's meters as last read; read again where its flows are. Raises Unreachable, ApplyError."""
-        with self.held():
+        with self.paused():
             return self.replica.meters(bridge)
 
     def most_meters(self, datapath: str, ovs: ObservedOvs) -> int | None:
-        """The highest meter id on a datapath type; None while no bridge of ours on it answers."""
         for name, spec in sorted(ovs.owned.bridges.items()):
             if spec.datapath_type == datapath:
                 with suppress(RetryableError):
@@ -281,23 +297,23 @@ class Loop:
         try:
             with self._wake:
                 self._begun = self._pass.number + 1
-            done, doings = self._pass_once()
+            done, pass_changes = self._pass_once()
             self.state.remember(done.desired)
         except VswitchctlError as error:
             LOG.warning("cannot reconcile now: %s", error)
             with suppress(RetryableError):  # The filters do not need a database or the switch.
                 self.state.protection.repair()
-            done, doings = replace(self._pass, stale=str(error), changes=0), Doings()
+            done, pass_changes = replace(self._pass, stale=str(error), changes=0), PassChanges()
         finally:
             self.lock.release()
         before = self._pass
         self._publish(replace(done, seconds=time.monotonic() - started))
         with self.lock.watching("reporting the result of the latest changes"):
             for watcher in self._watchers:
-                watcher.passed(before, self._pass, doings)
+                watcher.passed(before, self._pass, pass_changes)
         return self._pass
 
-    def _pass_once(self) -> tuple[Pass, Doings]:
+    def _pass_once(self) -> tuple[Pass, PassChanges]:
         try:
             whole = self.store.read()
         except Unreachable:  # it was never read since the daemon started
@@ -327,7 +343,7 @@ class Loop:
             domains=None if self.domains is None else self.domains.read(),
         )
         if self.remote is not None:
-            done = self.remote.join(done, flows.doings)
+            done = self.remote.join(done, flows.pass_changes)
         for name, outcome in done.outcomes.items():
             if name in whole and not outcome.gone:
                 reason = next(iter([*outcome.failures.values(), *outcome.pending.values()]), "")
@@ -338,7 +354,7 @@ class Loop:
         self.failed_ports = dead
         tunnels = {**done.desired.tunnels, **done.desired.lan_uplinks}
         self.store.report_tunnels(frozenset(tunnels[key] for key in dead if key in tunnels))
-        return done, flows.doings
+        return done, flows.pass_changes
 
     def _edited(self, intent: Intent) -> set[str]:
         """Topologies that were added, removed or written since the last pass."""

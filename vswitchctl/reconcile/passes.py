@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.meter import MeterValue
@@ -14,39 +13,7 @@ from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs, Owner, Remark
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
-
-
-@dataclass(frozen=True, slots=True)
-class Delta(Generic[K, V]):
-    """add: key -> desired. change: key -> (observed, desired). remove: key -> observed."""
-
-    add: dict[K, V]
-    change: dict[K, tuple[V, V]]
-    remove: dict[K, V]
-
-    def __bool__(self) -> bool:
-        return bool(self.add or self.change or self.remove)
-
-
-def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
-    """Compare two keyed states; cost is one look-up per key of either side."""
-    if desired == observed:
-        return Delta({}, {}, {})
-    if not observed and isinstance(desired, dict):
-        return Delta(desired, {}, {})  # no copy of a new bridge's flows: nothing changes a `Delta`
-    add: dict[K, V] = {}
-    change: dict[K, tuple[V, V]] = {}
-    for key, value in desired.items():
-        there = observed.get(key)
-        if there is None:
-            add[key] = value
-        elif there != value:
-            change[key] = (there, value)
-    remove = {key: value for key, value in observed.items() if key not in desired}
-    return Delta(add, change, remove)
+from vswitchctl.reconcile.diff import Delta
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +73,7 @@ def _of(topology: str, reasons: Mapping[Owner, str]) -> dict[Owner, str]:
 
 
 @dataclass(slots=True)
-class Doings:
+class PassChanges:
     """What a pass found when it began, and the changes that it tried.
 
     flows, meters: bridge -> differences, for bridges that were compared as a whole. Where only the changed
@@ -157,8 +124,8 @@ class Watcher:
     def step(self, step: PassStep) -> None:
         """The pass under way has begun another step."""
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
-        """A pass has ended, and `current` returns it."""
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        """Handle the end of a pass. The loop's snapshot already contains `after`."""
 
     def hangs(self) -> None:
         """Handle the start of a hang. Unlike the other methods, this method runs in the watchdog's thread."""

@@ -26,8 +26,8 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.kinds import HEAD, Kinds, by_action, unmetered
 from vswitchctl.pipeline.kinds import Kind as FlowKind
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import EXPECTED
-from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import Ovs
 from vswitchctl.time_scale import scaled
 
@@ -129,13 +129,13 @@ class Refused(NamedTuple):
         return f"uninstall the package that provides app '{self.app}'"
 
 
-def refuse_flows(loop: Loop, candidate: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
+def refuse_flows(loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
     """Raise Conflict where a switch of this host would refuse new flows of the candidate.
 
     desired: of the host, with the candidate. Where no switch answers nothing is refused, for flows wait for
-    one. Nor are flows that the topology has already: it can be mended step by step. Hold the loop's lock.
+    one. Nor are flows that the topology has already: it can be mended step by step. Pause the loop first.
     """
-    known = loop.current()[0].desired.flows
+    known = loop.snapshot().last_pass.desired.flows
     with suppress(RetryableError), closing(Rehearsal(loop, candidate, desired, ovs)) as rehearsal:
         for bridge, spec, target in _bridges(candidate, desired):
             there = ovs.owned.bridges.get(bridge)
@@ -153,11 +153,11 @@ def refuse_flows(loop: Loop, candidate: Stored, desired: DesiredState, ovs: Obse
                     raise Conflict(f"{named}{more}: {one.found}", one.remedy)
 
 
-def refused_flows(loop: Loop, stored: Stored) -> Iterator[Refused]:
-    """Refusals of declared flows that are missing. Hold the loop's lock. Raises Unreachable, ApplyError."""
-    desired, ovs = loop.current()[0].desired, loop.ovs.read()
+def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
+    """Refusals of declared flows that are missing. Pause the loop first. Raises Unreachable, ApplyError."""
+    desired, ovs = loop.snapshot().last_pass.desired, loop.ovs.read()
     for bridge, spec, target in _bridges(stored, desired):
-        if bridge in ovs.owned.bridges and loop.replica.settled(bridge) is None:
+        if bridge in ovs.owned.bridges and not loop.preview.is_in_sync(bridge):
             missing = _new(loop.flows(bridge).owned, target)
             with closing(Rehearsal(loop, stored, desired, ovs)) as rehearsal:
                 yield from rehearsal.refused(NewFlows(bridge, spec, True, missing, target))
@@ -181,7 +181,7 @@ class Rehearsal:
     last one accepted holds for as long as the apply of a plan is expected.
     """
 
-    def __init__(self, loop: Loop, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
+    def __init__(self, loop: LoopHandle, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
         self._loop = loop
         self._stored = stored
         self._desired = desired
@@ -201,7 +201,10 @@ class Rehearsal:
         for key, value in question.flows.items():
             kinds[self._kind(key, value)].append(key)
         datapath, bridge = question.spec.datapath_type, self._bridge_to_ask(question)
-        accepted, (asked, known) = self._accepted[datapath], self._loop.probed.get(datapath, (-inf, set()))
+        accepted, (asked, known) = (
+            self._accepted[datapath],
+            self._loop.preview.probed.get(datapath, (-inf, set())),
+        )
         if bridge is None and monotonic() < asked + EXPECTED:
             accepted |= known & kinds.keys()
         some = {
@@ -227,7 +230,7 @@ class Rehearsal:
             ]
         accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
         if bridge is None:
-            self._loop.probed[datapath] = monotonic(), accepted
+            self._loop.preview.probed[datapath] = monotonic(), accepted
         place = question.bridge, datapath
         return [Refused(*place, tuple(dict.fromkeys(names)), *about) for about, names in alike.items()]
 

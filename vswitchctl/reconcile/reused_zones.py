@@ -12,8 +12,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.model.flow import FlowTable
-from vswitchctl.model.state.resources import OvsBridgeSpec, Owner
-from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.model.state.resources import OvsBridgeSpec
 from vswitchctl.pipeline.zones import ZoneUse, into_zones, without_zones, zone_uses
 
 
@@ -25,15 +24,18 @@ class Zones:
     Lives as long as the daemon; what was before is read from the flows that are there.
     """
 
-    users: dict[int, int] = field(default_factory=dict)
+    users: Mapping[int, int] = field(default_factory=dict)  # Snapshots share it, so it is never modified.
     seen: set[str] = field(default_factory=set)
 
     def look(self, bridge: str, flows: FlowTable) -> None:
         """Learn each zone's interface from a bridge's flows. Only the first look at a bridge costs time."""
         if bridge not in self.seen:
             self.seen.add(bridge)
+            new_users: dict[int, int] = {}
             for zone, user in zone_uses(flows):
-                self.users.setdefault(zone, user)
+                new_users.setdefault(zone, user)
+            if new_users:
+                self.users = {**new_users, **self.users}
 
     def given(self, desired: FlowTable, observed: FlowTable) -> set[ZoneUse]:
         """Zones that missing or changed flows give to an interface that did not have them."""
@@ -48,11 +50,7 @@ class Zones:
 
     def flushed(self, uses: Collection[ZoneUse]) -> None:
         """Record that these zones were flushed and belong to these interfaces."""
-        self.users.update(uses)
-
-    def has(self, zone: int, interface: Owner) -> bool:
-        """Whether the interface has been given the zone. Thread-safe."""
-        return self.users.get(zone) == cookie(interface)
+        self.users = {**self.users, **dict(uses)}
 
     def had_another(self, uses: Collection[ZoneUse]) -> bool:
         """Whether any of these zones has a known earlier user."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 LOG = logging.getLogger(__name__)
 
@@ -22,7 +22,7 @@ class TapGuard(Watcher):
         self._guard = guard
         self._plugged = False
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`. A stale pass does not know whether TAPs are plugged any more."""
         taps = {} if after.stale or after.netlink is None else after.netlink.owned.taps
         self._plugged = any(not tap.master for tap in taps.values())

@@ -36,7 +36,7 @@ from vswitchctl.model.topology import Interface, LinuxBridge, Topology, Vm
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.vms.import_lans import with_lans
@@ -49,7 +49,7 @@ AUTOSTART_TIMEOUT = scaled(1.0)
 class VmService:
     """The API's operations on virtual machines: list, import, attach and detach NICs. Thread-safe."""
 
-    def __init__(self, store: Database, loop: Loop) -> None:
+    def __init__(self, store: Database, loop: LoopHandle) -> None:
         self._store = store
         self._loop = loop
 
@@ -58,7 +58,7 @@ class VmService:
         self.libvirt().refresh()
         look = self._look()
         addresses = self.libvirt().addresses()
-        states = Statuses(self._loop.current()[0])
+        states = Statuses(self._loop.snapshot().last_pass)
         found = [look.vm(domain, states, addresses) for domain in look.domains.domains]
         return tuple(sorted((*found, *look.undefined(states)), key=lambda view: (view.domain, view.uuid)))
 
@@ -79,8 +79,8 @@ class VmService:
 
     def attach(self, domain: str, request: NicRequest) -> None:
         """Attach a NIC to a domain, by its name or UUID. Raises NotFound, UserError, Unreachable."""
-        with self._loop.lock:
-            checksums = self._loop.state.system_datapath(self._loop.ovs.read())
+        with self._loop.paused():
+            checksums = self._loop.preview.system_datapath(self._loop.ovs.read())
         mtu = self._carried(domain, request.mac)
         self.libvirt().attach(
             domain, request.mac, request.model, config=request.config, checksums=checksums, mtu=mtu
@@ -115,10 +115,10 @@ class VmService:
         }
         if not intent:
             return iter(())
-        with self._loop.lock:
+        with self._loop.paused():
             ovs = self._loop.ovs.read()
-            netlink = self._loop.state.read_netlink(ovs)
-            vms = self._loop.state.facts(ovs, netlink).vms
+            netlink = self._loop.preview.read_netlink(ovs)
+            vms = self._loop.preview.facts(ovs, netlink).vms
         ours = {name for name, owner in netlink.devices.items() if owner is not None}
         found = findings(intent, self._loop.host, vms, learned(ours))
         self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)  # `virsh autostart` causes no event.
@@ -137,7 +137,7 @@ class VmService:
 
     def _look(self) -> _Look:
         domains = self.libvirt().read()
-        with self._loop.lock:
+        with self._loop.paused():
             netlink, ovs = self._loop.netlink.read(), self._loop.ovs.read()
         host = self._loop.host
         intent = {

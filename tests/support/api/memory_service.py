@@ -68,7 +68,8 @@ from vswitchctl.model.views.vms import (
 )
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.single_node import node_change
-from vswitchctl.reconcile.passes import Outcome, Pass, PassStep
+from vswitchctl.reconcile.passes import Outcome, Pass
+from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.nearest import one_of
 
 KINDS = {
@@ -228,7 +229,7 @@ class MemoryService(DeclaredService):
             detach=lambda domain, mac, config: self.detached.append((self._domain(domain), mac, config)),
         )
 
-    def current(self) -> tuple[Pass, PassStep]:
+    def snapshot(self) -> Snapshot:
         """As the reconcile loop: everything is in sync but what `failing` broke."""
         with self._changed:
             stored = dict(self.all)
@@ -239,7 +240,7 @@ class MemoryService(DeclaredService):
         outcomes = {
             name: Outcome(one.generation, not one.broken, broken[name], {}) for name, one in stored.items()
         }
-        return Pass(outcomes=outcomes), PassStep()
+        return Snapshot(Pass(outcomes=outcomes))
 
     def _lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
         return tuple(line for line in self.log_lines if line.number > after)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep, Watcher
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import Snapshot
 
 BROKEN = {Owner("t", "nodes/a"): "it broke"}
 
@@ -14,7 +15,7 @@ class Passes:
     """What `Operations` asks of the loop, driven by hand."""
 
     def __init__(self) -> None:
-        self.state = Pass(), PassStep()
+        self.state = Snapshot()
         self.number = 0
         self.marked = 0
         self._changed = threading.Condition()
@@ -28,10 +29,10 @@ class Passes:
     def mark(self) -> None:
         self.marked += 1
 
-    def current(self) -> tuple[Pass, PassStep]:
+    def snapshot(self) -> Snapshot:
         return self.state
 
-    def wait(self, seen: tuple[Pass, PassStep], timeout: float) -> tuple[Pass, PassStep]:
+    def wait(self, seen: Snapshot, timeout: float) -> Snapshot:
         with self._changed:
             self._changed.wait_for(lambda: self.state != seen, timeout)
         return self.state
@@ -41,13 +42,13 @@ class Passes:
 
     def publish(self, done: Pass) -> None:
         with self._changed:
-            self.state = done, PassStep()
+            self.state = Snapshot(done)
             self._changed.notify_all()
 
     def end(self, *, stale: str = "", changes: int = 0, **outcomes: Outcome) -> None:
-        before = self.state[0]
+        before = self.state.last_pass
         self.publish(Pass(self.number, outcomes, stale=stale, changes=changes))
-        self.watcher.passed(before, self.state[0], Doings())
+        self.watcher.passed(before, self.state.last_pass, PassChanges())
 
 
 def outcome(generation: int = 1, *, gone: bool = False, failed: bool = False, waits: bool = False) -> Outcome:

@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.processes.restart_log import KEPT, RestartLog
 from vswitchctl.drivers.processes.supervisor import MAX_BACKOFF, backoff
 from vswitchctl.model.state.restarts import LATELY_SECONDS, Restart, restart_problems
-from vswitchctl.reconcile.passes import Doings, Pass
+from vswitchctl.reconcile.passes import Pass, PassChanges
 
 NOW = 1e9
 
@@ -65,7 +65,7 @@ def test_each_restart_is_one_event(tmp_path: Path) -> None:
     log.add("ovs-vswitchd", tmp_path / "log")
     log.add("ovs-vswitchd", tmp_path / "log", "no space left")
     for _ in range(2):
-        events.passed(Pass(), Pass(), Doings())
+        events.passed(Pass(), Pass(), PassChanges())
     kinds = [(event.kind, event.fields["process"]) for event in journal.after(0).events]
     assert kinds == [("process.restarted", "ovs-vswitchd"), ("process.failed", "ovs-vswitchd")]
     assert "no space left" in events.problems()[0]

@@ -12,6 +12,7 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.snapshot import Snapshot
 
 HANDED_OVER = (Move("hv1", "site", "db", 1, "hv2", "br-1"),)
 
@@ -21,7 +22,7 @@ class Daemon:
 
     def __init__(self, host: str) -> None:
         self.intent = {"site": Stored(site(), 1, {"web": 1})}
-        loop = SimpleNamespace(current=lambda: (Pass(), None))
+        loop = SimpleNamespace(snapshot=lambda: Snapshot(Pass()))
         self.announcer = Announcer(host, loop, SimpleNamespace())  # type: ignore[arg-type]
 
     def announces(self, state: GuestState, moves: tuple[Move, ...] = ()) -> bool:

@@ -20,7 +20,7 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import Everywhere
 from vswitchctl.planning.progress import KEPT, Operations
-from vswitchctl.reconcile.passes import Doings, Outcome, Pass, PassStep
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep
 
 
 @pytest.fixture
@@ -251,7 +251,7 @@ def test_it_ends_after_the_events_of_its_pass_also_for_a_concurrent_caller(passe
         assert operations.get(view.id).state is OperationState.RUNNING
         assert operations.wait(view.id, view, 0.05).state is OperationState.RUNNING
         journal.record(NewEvent(EventKind.TOPOLOGY_APPLIED, "t is as declared", "t"))
-        operations.passed(Pass(), passes.state[0], Doings())
+        operations.passed(Pass(), passes.state.last_pass, PassChanges())
         assert waiting.result(30).state is OperationState.DONE
     kinds = [event.kind for event in journal.after(0).events]
     assert kinds == ["operation.begun", "topology.applied", "operation.ended"]

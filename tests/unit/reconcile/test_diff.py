@@ -26,7 +26,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.backoff import FIRST, LONGEST, BackOff
 from vswitchctl.reconcile.device_diff import WiringPlan, difference, leaving_first, plan_wiring
 from vswitchctl.reconcile.device_pass import overtaken
-from vswitchctl.reconcile.passes import diff
+from vswitchctl.reconcile.diff import diff
 
 OWNER, OTHER = Owner("t", "links/w:eth0--a"), Owner("t", "links/x:eth0--a")
 KEYED = st.dictionaries(st.integers(0, 8), st.integers(0, 3))

@@ -26,8 +26,9 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.cookies import without_rule
+from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.drift import Drift, find_drift
-from vswitchctl.reconcile.passes import Delta, Doings, Outcome, Pass
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges
 
 RULES = [{"direction": "in", "action": "allow"}, {"direction": "in", "action": "deny"}]
 LINK = Owner("lan", "links/br--e0:i")
@@ -66,8 +67,8 @@ MISSING = Change(Kind.PORT, Action.ADD, KEY, LINK, SPEC, None, "declared, not th
 
 def test_a_port_taken_out_by_hand_is_drift() -> None:
     stale = replace(MISSING, action=Action.REMOVE, reason="holds a device that is gone")
-    doings = Doings(found=observed(without=KEY), changes=[stale, MISSING])
-    found, adrift = derive_events(BEFORE, replace(BEFORE, ovs=observed()), doings, {})
+    pass_changes = PassChanges(found=observed(without=KEY), changes=[stale, MISSING])
+    found, adrift = derive_events(BEFORE, replace(BEFORE, ovs=observed()), pass_changes, {})
     assert [(one.kind, one.topology, one.entity) for one in found] == [
         (kind, *LINK) for kind in ("port.gone", "port.plugged", "drift.found", "drift.healed")
     ]
@@ -79,16 +80,16 @@ def test_a_port_taken_out_by_hand_is_drift() -> None:
 
 
 def test_what_cannot_be_healed_is_healed_by_the_pass_that_can() -> None:
-    doings = Doings(found=observed(without=KEY), changes=[MISSING])
+    pass_changes = PassChanges(found=observed(without=KEY), changes=[MISSING])
     failed = done(lan=Outcome(1, False, {LINK: "refused"}, {}))
-    found, adrift = derive_events(BEFORE, failed, doings, {})
+    found, adrift = derive_events(BEFORE, failed, pass_changes, {})
     assert EventKind.DRIFT_FOUND in {one.kind for one in found} and adrift.keys() == {LINK}
     assert EventKind.DRIFT_HEALED not in {one.kind for one in found}
-    found, adrift = derive_events(failed, failed, Doings(changes=[MISSING]), adrift)
+    found, adrift = derive_events(failed, failed, PassChanges(changes=[MISSING]), adrift)
     assert found == () and adrift, "the next try is no other drift"
-    found, adrift = derive_events(failed, replace(failed, stale="away"), Doings(), adrift)
+    found, adrift = derive_events(failed, replace(failed, stale="away"), PassChanges(), adrift)
     assert [one.kind for one in found] == ["session.lost"] and adrift
-    found, adrift = derive_events(failed, BEFORE, Doings(changes=[MISSING]), adrift)
+    found, adrift = derive_events(failed, BEFORE, PassChanges(changes=[MISSING]), adrift)
     assert [one.kind for one in found] == ["drift.healed", "topology.applied"] and not adrift
 
 
@@ -105,7 +106,7 @@ def test_what_cannot_be_healed_is_healed_by_the_pass_that_can() -> None:
     ids=["the first pass", "failed", "pending", "gone", "asked for", "asked to go"],
 )
 def test_what_was_not_right_before_or_was_asked_for_is_no_drift(before: Pass, after: Pass) -> None:
-    assert find_drift(before, after, Doings(changes=[MISSING])) == ()
+    assert find_drift(before, after, PassChanges(changes=[MISSING])) == ()
 
 
 def test_flows_are_told_by_entity_and_what_a_change_of_the_intent_moves_is_not() -> None:
@@ -114,7 +115,7 @@ def test_flows_are_told_by_entity_and_what_a_change_of_the_intent_moves_is_not()
     strange = {b"\x00" * 8: (0x76 << 56).to_bytes(8, "big") + b"\0" * 6}
     delta = Delta({key: value}, {}, strange)
     now = done(compiled())
-    found = find_drift(BEFORE, now, Doings(flows=[("br", delta)]))
+    found = find_drift(BEFORE, now, PassChanges(flows=[("br", delta)]))
     assert found == (
         Drift(Owner("lan", "acls/a"), ("1 flow of bridge br is missing",), frozenset({"br"})),
         Drift(
@@ -127,7 +128,7 @@ def test_flows_are_told_by_entity_and_what_a_change_of_the_intent_moves_is_not()
     wanted = edited.desired.flows["br"].whole
     changed = {key: wanted[key] for key in wanted if flows.get(key) != wanted[key]}
     assert changed
-    assert find_drift(BEFORE, edited, Doings(flows=[("br", Delta(changed, {}, {}))])) == ()
+    assert find_drift(BEFORE, edited, PassChanges(flows=[("br", Delta(changed, {}, {}))])) == ()
 
 
 def _entity(value: bytes) -> str:
@@ -136,26 +137,26 @@ def _entity(value: bytes) -> str:
 
 def test_meters_drift_as_flows_do() -> None:
     delta = Delta({65536: b"\0\0"}, {}, {})
-    (found,) = find_drift(BEFORE, BEFORE, Doings(meters=[("br", delta)]))
+    (found,) = find_drift(BEFORE, BEFORE, PassChanges(meters=[("br", delta)]))
     assert found.what == ("meter 65536 of bridge br is missing",)
 
 
 def test_nothing_happened_where_nothing_changed() -> None:
-    assert derive_events(BEFORE, BEFORE, Doings(), {}) == ((), {})
-    assert derive_events(Pass(), replace(BEFORE, outcomes={}), Doings(), {}) == ((), {})
+    assert derive_events(BEFORE, BEFORE, PassChanges(), {}) == ((), {})
+    assert derive_events(Pass(), replace(BEFORE, outcomes={}), PassChanges(), {}) == ((), {})
 
 
 def test_a_topology_is_told_once_it_is_read_back_and_once_it_is_gone() -> None:
     nothing = done(DesiredState(), other=outcome())
-    found, _ = derive_events(nothing, BEFORE, Doings(found=nothing.ovs), {})
+    found, _ = derive_events(nothing, BEFORE, PassChanges(found=nothing.ovs), {})
     kinds = [one.kind for one in found]
     assert kinds.count(EventKind.PORT_PLUGGED) == kinds.count(EventKind.LINK_MADE) == 3
     assert kinds[0] == "bridge.made"
     assert found[-1].fields == {"generation": 1}
     again = done(lan=outcome(2))
-    assert [one.kind for one in derive_events(BEFORE, again, Doings(), {})[0]] == ["topology.applied"]
+    assert [one.kind for one in derive_events(BEFORE, again, PassChanges(), {})[0]] == ["topology.applied"]
     gone = replace(nothing, outcomes={"lan": Outcome(0, True, {}, {}, gone=True)})
-    found, _ = derive_events(BEFORE, gone, Doings(found=BEFORE.ovs), {})
+    found, _ = derive_events(BEFORE, gone, PassChanges(found=BEFORE.ovs), {})
     assert {one.kind for one in found} == {"bridge.gone", "port.gone", "link.gone", "topology.destroyed"}
 
 
@@ -180,7 +181,7 @@ def domain(state: str, uuid: str = "u") -> Domain:
 def test_domains_and_libvirts() -> None:
     was = ObservedDomains((domain("running"), domain("shut off", "gone")), (), {"lxc:///": "away"})
     now = ObservedDomains((domain("paused"), domain("running", "new")), (), {"qemu:///system": "silent"})
-    found, _ = derive_events(replace(BEFORE, domains=was), replace(BEFORE, domains=now), Doings(), {})
+    found, _ = derive_events(replace(BEFORE, domains=was), replace(BEFORE, domains=now), PassChanges(), {})
     assert [(one.kind, one.message) for one in found] == [
         ("session.lost", "silent"),
         ("session.connected", "libvirt at lxc:/// is reachable"),
@@ -194,7 +195,7 @@ def test_the_recorder_tells_ports_that_go_down_and_come_up_again_of_whose_they_a
     recorder = Recorder(Journal())
     recorder.port("br", KEY.name, False)
     assert recorder.journal.last == 0, "nobody knows yet whose it is"
-    recorder.passed(Pass(), BEFORE, Doings())
+    recorder.passed(Pass(), BEFORE, PassChanges())
     start = recorder.journal.last
     for up in (True, False, False, True, True):
         recorder.port("br", KEY.name, up)
@@ -207,7 +208,7 @@ def test_the_recorder_tells_ports_that_go_down_and_come_up_again_of_whose_they_a
 
 def test_the_recorder_tells_sessions(caplog: pytest.LogCaptureFixture) -> None:
     recorder = Recorder(Journal())
-    recorder.passed(Pass(), replace(BEFORE, outcomes={}), Doings())
+    recorder.passed(Pass(), replace(BEFORE, outcomes={}), PassChanges())
     recorder.session("br", True)
     recorder.session("br", False)
     found = recorder.journal.after(0).events

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, Owner, TapSpec
-from vswitchctl.reconcile.passes import Doings, Pass
+from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.reconcile.tap_guard import TapGuard
 
 
@@ -33,9 +33,9 @@ def after(*masters: str, stale: str = "") -> Pass:
 def test_it_is_restored_after_a_pass_and_at_the_end(caplog: pytest.LogCaptureFixture) -> None:
     table = Table()
     watcher = TapGuard(table.guard)
-    watcher.passed(Pass(), after("", "lan0"), Doings())
+    watcher.passed(Pass(), after("", "lan0"), PassChanges())
     assert table.there, "at the daemon's start"
-    watcher.passed(Pass(), after(""), Doings())
+    watcher.passed(Pass(), after(""), PassChanges())
     assert len(caplog.messages) == 1, "nothing to tell of while it is there"
     table.there = False
     watcher.restore()
@@ -47,7 +47,7 @@ def test_it_is_restored_after_a_pass_and_at_the_end(caplog: pytest.LogCaptureFix
 def test_it_is_not_made_where_no_tap_is_known_to_be_plugged(done: Pass) -> None:
     table = Table()
     watcher = TapGuard(table.guard)
-    watcher.passed(Pass(), done, Doings())
+    watcher.passed(Pass(), done, PassChanges())
     watcher.restore()
     assert not table.there
 
@@ -55,5 +55,5 @@ def test_it_is_not_made_where_no_tap_is_known_to_be_plugged(done: Pass) -> None:
 def test_a_kernel_without_such_tables_ends_no_pass() -> None:
     table = Table()
     table.broken = True
-    TapGuard(table.guard).passed(Pass(), after(""), Doings())
+    TapGuard(table.guard).passed(Pass(), after(""), PassChanges())
     assert not table.there

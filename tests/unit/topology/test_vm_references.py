@@ -16,7 +16,7 @@ from vswitchctl.features.routing.compile import switch_routers
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, node_name
 from vswitchctl.model.topology import Topology
-from vswitchctl.reconcile.passes import Doings, Pass, outcomes
+from vswitchctl.reconcile.passes import Pass, PassChanges, outcomes
 from vswitchctl.topology.addresses.automatic import NetworkAddresses
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load_text
@@ -264,15 +264,15 @@ def test_connections_are_checked_after_the_pass_that_removes_a_member(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     intent, passes, checked = {"site": joined(member(5))}, Passes(), list[str | None]()
-    loop: Any = SimpleNamespace(host="", current=passes.current)
+    loop: Any = SimpleNamespace(host="", snapshot=passes.snapshot)
     revoked = Revoked(lambda: intent, loop, loop)
     monkeypatch.setattr(revoked, "_end_translated", lambda stored, _: checked.append(inner(stored.topology)))
     monkeypatch.setattr(revoked, "wake", revoked._look)
 
     def finish_pass() -> None:
-        before, step = passes.state
-        passes.state = Pass(outcomes=outcomes(intent, {}, {}, {}, {})), step
-        revoked.passed(before, passes.state[0], Doings())
+        before = passes.state.last_pass
+        passes.publish(Pass(outcomes=outcomes(intent, {}, {}, {}, {})))
+        revoked.passed(before, passes.state.last_pass, PassChanges())
 
     finish_pass()
     intent["site"] = joined()

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from vswitchctl.compiler.used_uplinks import MANUAL
 from vswitchctl.drivers.boot_records import BOOT_UNIT, lacks_boot_service
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 
-def boot_findings(loop: Loop) -> Iterator[FindingView]:
+def boot_findings(loop: LoopHandle) -> Iterator[FindingView]:
     """Yield a warning if the host shares a NIC and the boot service is not enabled."""
-    nics = sorted(loop.current()[0].desired.netlink.host_ports)
+    nics = sorted(loop.snapshot().last_pass.desired.netlink.host_ports)
     if nics and lacks_boot_service():
         yield FindingView(
             area="daemon",

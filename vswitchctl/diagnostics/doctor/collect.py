@@ -57,7 +57,7 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.rehearsal import refused_flows
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.settings import UNIX, Settings
@@ -88,7 +88,7 @@ class FactSources:
 class Doctor:
     """In the daemon. Thread-safe; takes turns with the loop."""
 
-    def __init__(self, place: OvsPlace, store: IntentDatabase, loop: Loop) -> None:
+    def __init__(self, place: OvsPlace, store: IntentDatabase, loop: LoopHandle) -> None:
         self._place = place
         self._store = store
         self._loop = loop
@@ -99,7 +99,7 @@ class Doctor:
         if switch_stopped:
             return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
         try:
-            with loop.lock:  # This waits until the current pass ends or is reported as hanging.
+            with loop.paused():  # This waits until the current pass ends or is reported as hanging.
                 pass
         except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
             host_findings = diagnose_alone(self._settings, "", has_health=True)
@@ -127,7 +127,7 @@ class Doctor:
         intent, appctl = self._store.read(), Unixctl(self._settings.ovs_rundir)
         owners = {zone: user.owner for zone, user in users_of(intent, self._loop.host).items()}
         with suppress(Unreachable):  # which is a finding already
-            for kind in bridge_of_each(self._loop.current()[0].desired.ovs.bridges):
+            for kind in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges):
                 for zone, limit in sorted(limits_of(kind, appctl).items()):
                     if limit.full and (owner := owners.get(zone)) is not None:
                         source = intent[owner.topology].sources.get(owner.entity)
@@ -136,7 +136,10 @@ class Doctor:
     def _refused(self) -> tuple[FindingView, ...]:
         """Flows that are missing because their switch refuses them."""
         findings: list[FindingView] = []
-        with suppress(VswitchctlError), self._loop.lock:  # a switch that does not answer is a finding already
+        with (
+            suppress(VswitchctlError),
+            self._loop.paused(),
+        ):  # a switch that does not answer is a finding already
             for name, stored in sorted(self._store.read().items()):
                 for refused in refused_flows(self._loop, stored):
                     entity, source = refused.entities[0]
@@ -149,7 +152,7 @@ class Doctor:
         return tuple(findings)
 
     def _counts(self, ovs: ObservedOvs) -> tuple[Mapping[str, int], Mapping[str, int]]:
-        with self._loop.lock:
+        with self._loop.paused():
             return (
                 {bridge: self._foreign_flows(bridge) for bridge in ovs.owned.bridges},
                 {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},

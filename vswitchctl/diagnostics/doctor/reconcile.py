@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 from vswitchctl.model.state.resources import whole_topology
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.watchdog import REMEDY
 
 
-def compile_findings(loop: Loop) -> Iterator[FindingView]:
+def compile_findings(loop: LoopHandle) -> Iterator[FindingView]:
     """Yield an error for each topology that does not compile, on this host or on a remote switch."""
-    for name, outcome in sorted(loop.current()[0].outcomes.items()):
+    for name, outcome in sorted(loop.snapshot().last_pass.outcomes.items()):
         reason = outcome.failures.get(whole_topology(name))
         if reason is not None:
             yield FindingView(
@@ -34,7 +34,7 @@ def compile_findings(loop: Loop) -> Iterator[FindingView]:
             )
 
 
-def hang_findings(loop: Loop) -> Iterator[FindingView]:
+def hang_findings(loop: LoopHandle) -> Iterator[FindingView]:
     """Yield an error for each reconcile loop that hangs, on this host or for a remote switch."""
     for host, hang in loop.hangs().items():
         yield FindingView(

@@ -23,7 +23,7 @@ from vswitchctl.memo import same
 from vswitchctl.model.flow import CountedFlow, FlowKey
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 
 _AS_IS: Drift = ""
@@ -32,7 +32,7 @@ _AS_IS: Drift = ""
 class FlowService:
     """Thread-safe. Takes no lock of the loop: a query waits for no apply, only for its turn at the switch."""
 
-    def __init__(self, store: Database, loop: Loop) -> None:
+    def __init__(self, store: Database, loop: LoopHandle) -> None:
         self._store = store
         self._loop = loop
         self._reads = FlowReads(lambda bridge: loop.at(bridge).openflow.dump(bridge), self.moment)
@@ -40,11 +40,11 @@ class FlowService:
 
     def moment(self) -> tuple[int, int]:
         """Changes with every apply that a caller may know of: number of passes begun, and of passes over."""
-        return self._loop.begun(), self._loop.current()[0].number
+        return self._loop.begun(), self._loop.snapshot().last_pass.number
 
     def names(self) -> HostNames:
         """Names for the numbers in flows, as of now; concurrent queries share them. Raises Unreachable."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         ovs, towards = last.desired.ovs, last.desired.towards
         intent, ofports = self._store.read(), self._loop.ofports()
         names, given = self._names(), (intent, ovs.bridges, ovs.ports, ofports)
@@ -58,7 +58,7 @@ class FlowService:
         """The flows, generated lazily. What can fail fails at once: NotFound, ..."""
         names = self.names()
         selection = Selection(query, names)
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         bridges = [bridge for bridge in selection.bridges if bridge in last.desired.flows]
         earlier: Mapping[tuple[str, FlowKey], CountedFlow] = {}
         window = query.window if query.window is not None else WINDOW if query.sort == "rate" else None

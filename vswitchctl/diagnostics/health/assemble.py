@@ -24,7 +24,7 @@ def create_monitor(
         intent: Intent = {}
         with suppress(Unreachable):  # The sync status and doctor report a database that was never read.
             intent = {name: stored for name, stored in read_intent().items() if stored.concerns(loop.host)}
-        return HostSnapshot(loop.host, intent, loop.current()[0])
+        return HostSnapshot(loop.host, intent, loop.snapshot().last_pass)
 
     observers = [
         *processes.observers(sources, process_problems),

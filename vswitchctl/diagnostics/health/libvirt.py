@@ -9,7 +9,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.health import Health, HealthView, libvirt_cause
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 LIBVIRT_TIMEOUT = 2 * PROBE_TIMEOUT
 
@@ -24,7 +24,7 @@ def needs_libvirt(intent: Intent) -> bool:
     )
 
 
-def observe_libvirt(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def observe_libvirt(loop: LoopHandle, snapshot: HostSnapshot) -> Iterator[HealthView]:
     """Yield one view for each libvirt URI, unless no topology needs libvirt."""
     if loop.domains is None or not needs_libvirt(snapshot.intent):
         return

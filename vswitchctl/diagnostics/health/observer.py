@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.inventory.switch_state import SwitchStateService
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import HealthView, PartKind
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
@@ -25,7 +25,7 @@ class HealthSources:
     """The drivers and services from which observers read."""
 
     settings: Callable[[], Settings]
-    loop: Loop
+    loop: LoopHandle
     appctl: Unixctl
     switch_state: SwitchStateService
     peers: Peers | None

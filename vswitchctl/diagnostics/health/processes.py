@@ -31,7 +31,7 @@ def _observe_host(
     sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HostSnapshot
 ) -> Iterator[HealthView]:
     host = snapshot.host
-    problems = [*process_problems(), *(["its reconcile loop hangs"] if sources.loop.lock.hang() else [])]
+    problems = [*process_problems(), *(["its reconcile loop hangs"] if sources.loop.snapshot().hang else [])]
     if not problems:
         yield HealthView(kind="host", name=host, health=Health.OK)
         return

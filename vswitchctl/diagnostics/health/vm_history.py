@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from math import inf
 
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 _Run = tuple[str, str, str, str, bool]
 
@@ -27,7 +27,7 @@ class VmHistory(Watcher):
         self._domains: ObservedDomains | None = None
         self._former_addresses: dict[str, tuple[str, ...]] = {}
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         self.record(before, after)
 

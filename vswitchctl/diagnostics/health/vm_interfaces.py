@@ -33,7 +33,7 @@ from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDoma
 from vswitchctl.model.state.members import is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
 from vswitchctl.model.views.health import FAULTS, Blockage, Health, HealthView, libvirt_cause, switch_cause
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 
 START_TIMEOUT: Final = scaled(5.0)
@@ -80,14 +80,14 @@ class _Evidence:
 class InterfaceObserver:
     """Probes the running VMs, and combines their replies with what libvirt and the last pass report."""
 
-    def __init__(self, loop: Loop) -> None:
+    def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
         self._expected = TopologyCache(expected_interfaces)
         self._index = Latest(_Domains)
         self._ports = Latest(_ports_by_owner)
         self._unread = deque[str]()
         self._history = VmHistory()
-        last_pass = loop.current()[0]
+        last_pass = loop.snapshot().last_pass
         self._history.record(last_pass, last_pass)
         loop.watch(self._history)
 

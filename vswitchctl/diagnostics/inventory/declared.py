@@ -51,7 +51,7 @@ from vswitchctl.model.views.objects import (
     SubnetView,
 )
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 Placed = TypeVar("Placed", NodeView, InterfaceView)
 
@@ -59,7 +59,7 @@ Placed = TypeVar("Placed", NodeView, InterfaceView)
 class DeclaredService:
     """Thread-safe; reads no switch."""
 
-    def __init__(self, store: Database, loop: Loop, peers: Peers | None = None) -> None:
+    def __init__(self, store: Database, loop: LoopHandle, peers: Peers | None = None) -> None:
         """peers: the daemons of other hosts, None where there are none."""
         self._declared = store
         self._loop = loop
@@ -100,7 +100,7 @@ class DeclaredService:
 
     def parts(self) -> tuple[PartView, ...]:
         """The parts of topologies that this host has."""
-        return tuple(own_parts(self._each(), self._loop.host, self._loop.current()[0]))
+        return tuple(own_parts(self._each(), self._loop.host, self._loop.snapshot().last_pass))
 
     def document(self, topology: str) -> Topology:
         """A stored topology as it was applied, without a look at what became of it. Raises NotFound."""
@@ -140,7 +140,7 @@ class DeclaredService:
 
     def links(self) -> tuple[LinkView, ...]:
         """Links of every topology with an end on this host."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         states = Statuses(last)
         return tuple(view for stored in self._each() for view in link_views(stored, states, self._loop.host))
 
@@ -212,7 +212,7 @@ class DeclaredService:
         return ask_parts(intent, self._loop.host, self._declared.hosts, self._part_peers)
 
     def _statuses(self, intent: Collection[Stored], elsewhere: RemoteStates | None) -> Statuses:
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         if elsewhere is None:
             return Statuses(last)
         host = self._loop.host
@@ -222,7 +222,7 @@ class DeclaredService:
         return Statuses(last, elsewhere.entities, entities_here)
 
     def _views(self, intent: Sequence[Stored], elsewhere: RemoteStates | None) -> tuple[TopologyView, ...]:
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         states: dict[str, State] = {}
         if elsewhere is None:  # a topology with no part here is as its hosts reported last
             absent = [stored for stored in intent if not stored.concerns(self._loop.host)]

@@ -22,7 +22,7 @@ from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
 from vswitchctl.pipeline.cookies import rules_of
 from vswitchctl.pipeline.tables import RULE_TABLES
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 Counts = Mapping[int, tuple[int, int]]
 """Cookie -> packets and bytes."""
@@ -64,7 +64,7 @@ class ObservedService(DeclaredService):
         self,
         host: str,
         store: Database,
-        loop: Loop,
+        loop: LoopHandle,
         here: Database,
         peers: Peers | None = None,
         problems: Callable[[], tuple[str, ...]] = tuple,
@@ -80,14 +80,14 @@ class ObservedService(DeclaredService):
 
     def hosts(self) -> tuple[HostView, ...]:
         """The state of this host."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         failed = [name for name, outcome in last.outcomes.items() if not outcome.verified]
         status = Status.STALE if last.stale else Status.FAILED if failed else Status.IN_SYNC
         reason = last.stale or (f"number of topologies that are not in sync: {len(failed)}" if failed else "")
         datapath, version = "", ""
         try:
             ovs = self._read_switch(last.ovs)
-            datapath = "system" if self._loop.state.system_datapath(ovs) else "netdev"
+            datapath = "system" if self._loop.preview.system_datapath(ovs) else "netdev"
             version = self._loop.ovs.version
         except RetryableError as error:
             status, reason = Status.STALE, str(error)
@@ -115,15 +115,8 @@ class ObservedService(DeclaredService):
 
     def _read_switch(self, last_state: ObservedOvs | None) -> ObservedOvs:
         """Read the switch's database, or return its last state if a pass is waiting for the switch."""
-        lock = self._loop.lock
-        if last_state is None:
-            lock.acquire()
-        elif not lock.acquire(timeout=PASS_TIMEOUT):
-            return last_state
-        try:
-            return self._loop.ovs.read()
-        finally:
-            lock.release()
+        with self._loop.try_pause(-1 if last_state is None else PASS_TIMEOUT) as is_paused:
+            return self._loop.ovs.read() if is_paused or last_state is None else last_state
 
     def forget_host(self, name: str) -> None:
         """Forget a host that is gone. Raises NotFound, Conflict where it answers or a topology is there."""
@@ -146,7 +139,7 @@ class ObservedService(DeclaredService):
 
     def bridges(self) -> tuple[BridgeView, ...]:
         """Bridges of topologies on this host."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         states = Statuses(last)
         ports = Counter(key.bridge for key in last.desired.ovs.ports)
         masters = Counter(
@@ -186,10 +179,10 @@ class ObservedService(DeclaredService):
 
     def ports(self) -> tuple[PortView, ...]:
         """Ports of these bridges."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         states = Statuses(last)
         bonds = {} if last.ovs is None else last.ovs.bonds
-        with self._loop.lock:
+        with self._loop.paused():
             ofports = self._loop.ofports()
         views = []
         for key, port in sorted(last.desired.ovs.ports.items()):
@@ -216,7 +209,7 @@ class ObservedService(DeclaredService):
     def _counts(self, topologies: Collection[str]) -> dict[int, tuple[int, int]]:
         """(packets, bytes) by cookie in the tables of rules, on the bridges of these topologies."""
         packets, octets = Counter[int](), Counter[int]()
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         for bridge, spec in sorted(last.desired.ovs.bridges.items()):
             if spec.owner.topology in topologies:
                 for cookie, (rule_counts, size) in (

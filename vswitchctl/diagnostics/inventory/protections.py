@@ -17,7 +17,7 @@ from vswitchctl.model.state.members import is_ours
 from vswitchctl.model.state.resources import DesiredState, Device, NamespaceSpec
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.model.views.verify import ProtectionView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 FILTER_REMEDY = (
     "The running daemon repairs the tc filter automatically. If the problem remains, check that the kernel "
@@ -38,16 +38,16 @@ UPLINK_REMEDY = (
 class ProtectionService:
     """Reads the protections of this host. Any thread may use it, and it does not wait for the loop."""
 
-    def __init__(self, read_intent: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
         self._read_intent = read_intent
         self._loop = loop
 
     def views(self) -> tuple[ProtectionView, ...]:
         """Return this host's protections, and the places that cannot be protected. Raises ApplyError."""
         loop = self._loop
-        netlink, filters = loop.netlink.read(), loop.state.protection.report()
+        netlink, filters = loop.netlink.read(), loop.read_protections()
         domains = ObservedDomains() if loop.domains is None else loop.domains.read()
-        desired, filtered = loop.current()[0].desired, {protection.device for protection in filters}
+        desired, filtered = loop.snapshot().last_pass.desired, {protection.device for protection in filters}
         views = [*filter_views(filters), *service_views(netlink.owned.namespaces)]
         for stored in self._read_intent().values():
             local = local_part(stored.topology, loop.host, stored.home)

@@ -33,13 +33,13 @@ from vswitchctl.model.views.connections import (
     QueueView,
 )
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 
 class SwitchStateService:
     """Thread-safe. Takes no lock of the loop, but for the meters that it keeps."""
 
-    def __init__(self, flows: FlowService, loop: Loop, appctl: Appctl) -> None:
+    def __init__(self, flows: FlowService, loop: LoopHandle, appctl: Appctl) -> None:
         self._flows = flows
         self._loop = loop
         self._learned = FlowReads(self._read_learned, flows.moment)
@@ -52,7 +52,7 @@ class SwitchStateService:
         self._exhausted_ports = ExhaustedPorts()
 
     def _answers_for(self, topology: str, network: str) -> bool:
-        return self._loop.current()[0].desired.answers_for(topology, network)
+        return self._loop.snapshot().last_pass.desired.answers_for(topology, network)
 
     def macs(self, query: MacQuery) -> tuple[MacView, ...]:
         """The MAC table (FDB) of the switches. Raises NotFound, UserError, Unreachable."""

@@ -22,7 +22,8 @@ from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.pipeline.cookies import resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.meters import meter_text
-from vswitchctl.reconcile.passes import Delta, Outcome, Pass
+from vswitchctl.reconcile.diff import Delta
+from vswitchctl.reconcile.passes import Outcome, Pass
 
 State = tuple[Status, str]
 """A status, and its reason."""

@@ -20,7 +20,7 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.health import Health, HealthView, ReadHealth, is_switch_stopped
 from vswitchctl.pipeline.tables import BY_ID
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 
 _Row = tuple[Sequence[str], float]
@@ -34,7 +34,7 @@ class Collector:
     def __init__(
         self,
         counters: CounterService,
-        loop: Loop,
+        loop: LoopHandle,
         store: Database,
         operations: Callable[[], int],
         journal: Journal,
@@ -53,7 +53,7 @@ class Collector:
 
     def collect(self) -> Iterator[Metric]:
         """Raises nothing if a switch or database fails: its metrics are missing, and the gauges say so."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         health = self._health(())
         counts = {} if is_switch_stopped(health) else self._counters.counts()
         yield _family(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
@@ -111,7 +111,7 @@ class Collector:
         waiting, pushed_out = self._loop.openflow.waiting_packets()
         yield _single(metric_families.HANGING, float(bool(self._loop.hangs())))
         yield _single(metric_families.SWITCH_READS, self._counters.reads)
-        yield _single(metric_families.DIRTY_BRIDGES, self._loop.replica.dirty())
+        yield _single(metric_families.DIRTY_BRIDGES, self._loop.snapshot().dirty_bridges)
         yield _single(metric_families.OPERATIONS, self._operations())
         yield _single(metric_families.PACKET_QUEUE, waiting)
         yield _single(metric_families.PACKETS_PUSHED_OUT, pushed_out)

@@ -16,7 +16,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.drift import Drift, find_drift, healed
-from vswitchctl.reconcile.passes import Doings, Outcome, Pass
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges
 
 MOST = 100
 """Maximum events of one kind and topology in a pass; more are coalesced into one, with their number."""
@@ -26,15 +26,15 @@ Open = Mapping[Owner, Drift]
 
 
 def derive_events(
-    before: Pass, after: Pass, doings: Doings, drifted: Open
+    before: Pass, after: Pass, pass_changes: PassChanges, drifted: Open
 ) -> tuple[tuple[NewEvent, ...], Open]:
     """Events of a pass, and the drift that is still open after it."""
-    drift = find_drift(before, after, doings)
+    drift = find_drift(before, after, pass_changes)
     still = {**drifted, **{event.owner: event for event in drift}}
     well = [event for event in still.values() if healed(event, after)]
     events = (
         *_reached(before, after),
-        *_observed(before, after, doings.found),
+        *_observed(before, after, pass_changes.found),
         *(_drift(EventKind.DRIFT_FOUND, event) for event in drift),
         *(_drift(EventKind.DRIFT_HEALED, event) for event in well),
         *_gateways(before.desired, after.desired),

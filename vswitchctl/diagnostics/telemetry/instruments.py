@@ -9,7 +9,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metr
 from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.metric_families import Family
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)
 """Seconds: a pass in which nothing happened takes about a millisecond, a first one of 100,000 flows ten."""
@@ -64,11 +64,11 @@ class Instruments(Watcher):
     def collect(self) -> Iterable[Metric]:
         return self._registry.collect()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         self._seconds.observe(after.seconds)
         self._passes.labels(_result(after)).inc()
-        if doings.flow_mods:
-            self._flow_mods.inc(sum(doings.flow_mods.values()))
+        if pass_changes.flow_mods:
+            self._flow_mods.inc(sum(pass_changes.flow_mods.values()))
 
     def looped(self, topology: str, uplink: str, network: str, there: bool) -> None:
         """A loop behind an uplink was found, or is gone."""

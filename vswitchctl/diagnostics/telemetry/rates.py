@@ -15,7 +15,7 @@ from vswitchctl.features.nat.metrics import NAT_TABLES
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.pipeline.tables import RULE_TABLES
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 FRESH = 1.0
 """Seconds for which a reading is cached."""
@@ -68,7 +68,7 @@ class CounterReads:
 class CounterService:
     """Thread-safe."""
 
-    def __init__(self, flows: FlowService, loop: Loop) -> None:
+    def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
         self._flows = flows
         self._loop = loop
         self._reads = CounterReads(self._read)
@@ -84,7 +84,7 @@ class CounterService:
 
     def counts(self, not_before: float = 0.0) -> Counts:
         """Of every bridge that answers; nothing where Open vSwitch's database does not."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         if not self._loop.ovs.connected:
             return {}
         return self._reads(sorted(last.desired.ovs.bridges), not_before)

@@ -8,7 +8,7 @@ from vswitchctl.diagnostics.telemetry.derive_events import Open, derive_events
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.model.state.resources import ObservedOvs, OvsPortSpec, PortKey
 from vswitchctl.model.views.events import EventKind, NewEvent
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 LOG = logging.getLogger(__name__)
 
@@ -22,12 +22,12 @@ class Recorder(Watcher):
         self._drifted: Open = {}
         self._down: set[PortKey] = set()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         self._last = after
         if self._down and after.ovs is not None:
             # A copy, for another thread reports ports.
             self._down -= {key for key in self._down.copy() if _port_of(after.ovs, key) is None}
-        events, self._drifted = derive_events(before, after, doings, self._drifted)
+        events, self._drifted = derive_events(before, after, pass_changes, self._drifted)
         for event in events:
             if event.kind is EventKind.DRIFT_FOUND:
                 LOG.info("%s", event.message, extra={"topology": event.topology, "entity": event.entity})

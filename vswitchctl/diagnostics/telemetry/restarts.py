@@ -8,7 +8,7 @@ from collections.abc import Callable
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.model.state.restarts import Restart, restart_problems
 from vswitchctl.model.views.events import EventKind, NewEvent
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 
 class RestartEvents(Watcher):
@@ -19,7 +19,7 @@ class RestartEvents(Watcher):
         self._journal = journal
         self._told = max((restart.number for restart in read()), default=0)
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         new = [restart for restart in self._read() if restart.number > self._told]
         if new:
             self._told = new[-1].number

@@ -45,7 +45,7 @@ from vswitchctl.pipeline.datapath_text import (
 from vswitchctl.pipeline.registers import OUT_PORT, ZONE
 from vswitchctl.pipeline.tables import FLOOD, NAT_FRAGMENTS
 from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_trace, vlan_of
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 INTERVAL = 1.0
 """Minimum seconds between two dumps of the cache."""
@@ -68,7 +68,7 @@ _NOISE = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label"})
 class LiveService:
     """Thread-safe; concurrent callers take turns."""
 
-    def __init__(self, flows: FlowService, loop: Loop, appctl: Appctl) -> None:
+    def __init__(self, flows: FlowService, loop: LoopHandle, appctl: Appctl) -> None:
         self._flows = flows
         self._loop = loop
         self._appctl = appctl
@@ -140,7 +140,7 @@ class LiveService:
     def _dropped(
         self, names: HostNames, selection: LiveFilter, look: PreviousDump, grown: list[Growth]
     ) -> list[DroppedPacket]:
-        judge = Judge(names, self._loop.current()[0].desired.cookies)
+        judge = Judge(names, self._loop.snapshot().last_pass.desired.cookies)
         shown: list[DroppedPacket] = []
         left_out = traces = 0
         for growth in grown:

@@ -43,7 +43,7 @@ from vswitchctl.model.views.health import ReadHealth
 from vswitchctl.model.views.trace import Stage, TraceRequest, TraceView, Way
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.nat import behind
 from vswitchctl.topology.queries.routing import router_of
@@ -56,7 +56,7 @@ class TraceService:
     def __init__(
         self,
         flows: FlowService,
-        loop: Loop,
+        loop: LoopHandle,
         appctl: Appctl,
         peers: Peers | None = None,
         whole: Callable[[], Intent] = dict,
@@ -72,7 +72,7 @@ class TraceService:
 
     def trace(self, request: TraceRequest) -> TraceView:
         """Path and verdict of the packet, and of its reply. Raises NotFound, UserError, Unreachable."""
-        owners = self._loop.current()[0].desired.cookies
+        owners = self._loop.snapshot().last_pass.desired.cookies
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(self._flows.names(), owners, self._appctl, self._peers, self._whole, faults)
         headers = headers_of(request.packet)

@@ -52,7 +52,7 @@ from vswitchctl.model.views.verify import (
     VerifyView,
 )
 from vswitchctl.plurals import counted
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
@@ -87,7 +87,7 @@ class VerifyService:
     def __init__(
         self,
         flows: FlowService,
-        loop: Loop,
+        loop: LoopHandle,
         commands: Unixctl,
         peers: Peers | None = None,
         whole: Callable[[], Intent] = dict,
@@ -109,7 +109,7 @@ class VerifyService:
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result. Raises NotFound, Unreachable."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(
             self._flows.names(), last.desired.cookies, self._commands, self._peers, self._whole, faults

@@ -10,8 +10,8 @@ from typing import Final
 
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.resources import PortKey
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 NEGOTIATION_TIMEOUT: Final = scaled(4.0)
@@ -21,14 +21,14 @@ NEGOTIATION_TIMEOUT: Final = scaled(4.0)
 class LacpNegotiations(Watcher):
     """Records when the link of each bond member came up. Every such change starts a reconcile pass."""
 
-    def __init__(self, loop: Loop) -> None:
+    def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
         self._lock = threading.Lock()
         self._up_since: dict[tuple[PortKey, str], float] = {}
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         remote_loops = () if self._loop.remote is None else self._loop.remote.loops()
-        passes = (after, *(loop.current()[0] for loop in remote_loops))
+        passes = (after, *(loop.snapshot().last_pass for loop in remote_loops))
         self.record({key: bond for done in passes if done.ovs for key, bond in done.ovs.bonds.items()})
 
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:

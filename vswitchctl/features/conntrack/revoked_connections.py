@@ -24,8 +24,8 @@ from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, split_end
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parsed
 from vswitchctl.topology.queries.traffic_classes import Traffic
@@ -106,7 +106,7 @@ def _knows_macs(topology: Topology, acls: Acls) -> bool:
 class Revoked(Worker, Watcher):
     """Checks connections after each pass that changed a topology's generation or members. Thread-safe."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop, appctl: Unixctl) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:
         super().__init__("revoked connections", self._look)
         self._read = read
         self._loop = loop
@@ -116,14 +116,14 @@ class Revoked(Worker, Watcher):
             lambda: Latest(zones_by_acls, lambda stored, _: zone_parts(stored))
         )
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         if _versions(before) != _versions(after):
             self.wake()
 
     def _look(self) -> None:
         """End denied streams and outdated translations. Raises Unreachable, ApplyError to be retried."""
-        made = _versions(self._loop.current()[0])
+        made = _versions(self._loop.snapshot().last_pass)
         intent = {
             name: one for name, one in self._read().items() if made.get(name) == (one.generation, one.members)
         }
@@ -143,7 +143,7 @@ class Revoked(Worker, Watcher):
     def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
         if not zones:
             return
-        for kind, bridge in bridge_of_each(self._loop.current()[0].desired.ovs.bridges).items():
+        for kind, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
             table = Conntrack(kind, bridge, self._loop.openflow, self._appctl)
             found = defaultdict[int, list[Connection]](list)
             for one in revoked(stored.topology, zones, connections_in(zones, kind, self._appctl, "udp")):
@@ -158,7 +158,7 @@ class Revoked(Worker, Watcher):
         routers = {stored.zones[f"routers/{name}"]: (name, found) for name, found in changed}
         if not routers or not nodes_at(stored, self._loop.host):
             return
-        for kind, bridge in bridge_of_each(self._loop.current()[0].desired.ovs.bridges).items():
+        for kind, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
             table = Conntrack(kind, bridge, self._loop.openflow, self._appctl)
             ended = defaultdict[int, list[Connection]](list)
             for one in connections_in(routers, kind, self._appctl):

@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 from vswitchctl.drivers.conntrack.fragments import allow_small_fragments
 from vswitchctl.errors import UserError
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.worker import Worker
 
@@ -24,24 +24,24 @@ CHECK_INTERVAL = 10.0
 class SmallFragments(Worker, Watcher):
     """Keeps the setting while conntrack zones are in use. Thread-safe."""
 
-    def __init__(self, loop: Loop, appctl: Callable[..., str]) -> None:
+    def __init__(self, loop: LoopHandle, appctl: Callable[..., str]) -> None:
         super().__init__("small fragments", self._look)
         self._loop = loop
         self._appctl = appctl
         self._was_needed = False
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Look after a bridge has got all of its flows, and after the first ACL."""
         was_needed, self._was_needed = self._was_needed, self._is_needed(after)
-        if self._was_needed and (doings.flows or not was_needed):
+        if self._was_needed and (pass_changes.flows or not was_needed):
             self.wake()
 
     def _is_needed(self, done: Pass) -> bool:
-        return bool(self._loop.zones.users) and "netdev" in bridge_of_each(done.desired.ovs.bridges)
+        return bool(self._loop.snapshot().zone_users) and "netdev" in bridge_of_each(done.desired.ovs.bridges)
 
     def _look(self) -> float | None:
         """Raises Unreachable to be retried."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         if not self._is_needed(last):
             return None
         try:

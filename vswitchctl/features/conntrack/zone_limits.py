@@ -26,8 +26,8 @@ from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.intent import Intent, nodes_at, zone_parts
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.worker import Worker
 
@@ -101,7 +101,7 @@ def shares(
 class FairShare(Worker, Watcher):
     """Updates limits now and then, and after a pass with other interfaces or a new switch. Thread-safe."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop, appctl: Callable[..., str]) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Callable[..., str]) -> None:
         super().__init__("connection limits", self._look, SETTLE_SECONDS)
         self._read = read
         self._loop = loop
@@ -113,9 +113,9 @@ class FairShare(Worker, Watcher):
         self._shared: Mapping[int, User] | None = None
         self._due = 0.0
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
-        if doings.changes or doings.flows:  # more than the flows of a changed rule
+        if pass_changes.changes or pass_changes.flows:  # more than the flows of a changed rule
             self._due = 0.0
         if after.changes:
             self.wake()
@@ -129,7 +129,7 @@ class FairShare(Worker, Watcher):
         self._shared, self._due = None, now + LOOK_SECONDS
         tenants = {zone: user.tenant for zone, user in users.items()}
         routers = {zone for zone, user in users.items() if user.owner.entity.startswith("routers/")}
-        for kind, bridge in bridge_of_each(self._loop.current()[0].desired.ovs.bridges).items():
+        for kind, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
             limits = ZoneLimits(kind, self._appctl)
             try:
                 there = self._share(limits, self._given.setdefault(kind, set()), tenants, routers)

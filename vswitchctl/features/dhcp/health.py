@@ -14,7 +14,7 @@ from vswitchctl.drivers.dnsmasq.liveness import replying_services
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
@@ -29,7 +29,7 @@ def dhcp_cause(host: str, topology: str, network: str) -> str:
     return f"dhcp:{host}:{topology}/{network}"
 
 
-def observe_dhcp(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def observe_dhcp(loop: LoopHandle, snapshot: HostSnapshot) -> Iterator[HealthView]:
     """Yield one view for each network. A network has one dnsmasq for each of its bridges on this host."""
     desired = snapshot.last_pass.desired
     if not desired.services:
@@ -55,9 +55,9 @@ def observe_dhcp(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
         silent = [port for port in ports if port.name not in replying]
         if not silent:
             yield view(health=Health.OK)
-        elif not is_applied(owner.topology, loop.store.read(), snapshot.last_pass) or all(
+        elif not is_applied(owner.topology, loop.read_intent(), snapshot.last_pass) or all(
             _is_starting(port.name, addresses[port.name])
-            or port.name not in loop.current()[0].desired.services
+            or port.name not in loop.snapshot().last_pass.desired.services
             for port in silent
         ):
             yield view(

@@ -17,8 +17,8 @@ from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import copies_to
 from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.model.state.resources import AnsweredGateway
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.worker import Worker
 
 ANNOUNCEMENTS: Final = (0.0, 1.0, 3.0)
@@ -32,20 +32,20 @@ REPEATED = 60.0
 class GatewayAnnouncer(Worker, Watcher):
     """Announces after each pass that changed what this host answers for. Thread-safe."""
 
-    def __init__(self, loop: Loop) -> None:
+    def __init__(self, loop: LoopHandle) -> None:
         super().__init__("announcements of gateways", self._look)
         self._loop = loop
         self._known = frozenset[AnsweredGateway]()
         self._dues: list[tuple[float, AnsweredGateway]] = []
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         if before.desired.answered != after.desired.answered:
             self.wake()
 
     def _look(self) -> float | None:
         """The worker's task: send what is due; returns seconds until the next turn."""
-        answered, now = self._loop.current()[0].desired.answered, time.monotonic()
+        answered, now = self._loop.snapshot().last_pass.desired.answered, time.monotonic()
         self._dues = [(due, gateway) for due, gateway in self._dues if gateway in answered]
         self._dues += [(now + wait, gateway) for gateway in answered - self._known for wait in ANNOUNCEMENTS]
         self._known = answered

@@ -15,13 +15,13 @@ from vswitchctl.model.state.bond import LACP_REMEDY, BondState
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.health import Blockage, Health, HealthView
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 
 class UplinkObserver:
     """Observes the uplinks of this host and of the remote switches that it manages."""
 
-    def __init__(self, loop: Loop, layouts: Layouts, negotiations: LacpNegotiations) -> None:
+    def __init__(self, loop: LoopHandle, layouts: Layouts, negotiations: LacpNegotiations) -> None:
         self._loop, self._layouts, self._negotiations = loop, layouts, negotiations
 
     def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:

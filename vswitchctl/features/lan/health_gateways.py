@@ -15,8 +15,9 @@ from vswitchctl.model.document.placement import layout_parts
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, HealthView, switch_cause, vlan_cause
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
 from vswitchctl.time_scale import scaled
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
@@ -33,7 +34,7 @@ class GatewayObserver:
     Each change in the received heartbeats starts a new pass.
     """
 
-    def __init__(self, loop: Loop) -> None:
+    def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
         self._layouts: dict[str, Latest[tuple[Gateway, ...]]] = {}
         self._missing = frozenset[Candidate]()
@@ -51,7 +52,9 @@ class GatewayObserver:
                 yield _without_switch(topology, gateway, snapshot.host, silent[0])
             else:
                 is_active = Owner(topology.name, f"networks/{gateway.network}") in answered
-                yield judge_gateway(topology, gateway, heard, self._loop.state.stopped, is_active)
+                yield judge_gateway(
+                    topology, gateway, heard, self._loop.snapshot().fact(IGNORED_HEARTBEATS), is_active
+                )
 
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
@@ -76,14 +79,14 @@ class GatewayObserver:
         After HEARTBEAT_TIMEOUT, return the latest pass.
         """
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
-        progress = self._loop.current()
+        progress = self._loop.snapshot()
         while True:
-            heard = _heard(progress[0])
+            heard = _heard(progress.last_pass)
             missing = frozenset(peer for gateway in gateways for peer in _silent_peers(gateway, heard))
             seconds = deadline - time.monotonic()
             if missing <= self._missing or seconds <= 0 or self._loop.stopping:
                 self._missing = missing
-                return progress[0]
+                return progress.last_pass
             progress = self._loop.wait(progress, seconds)
 
 

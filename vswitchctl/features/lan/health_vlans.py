@@ -17,7 +17,7 @@ from vswitchctl.model.document.placement import is_switch
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause, vlan_cause
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 
@@ -58,7 +58,7 @@ def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
 class VlanObserver:
     """Probes the VLANs of this host's uplinks."""
 
-    def __init__(self, loop: Loop, layouts: Layouts, readiness: PeerReadiness) -> None:
+    def __init__(self, loop: LoopHandle, layouts: Layouts, readiness: PeerReadiness) -> None:
         self._loop, self._layouts, self._readiness = loop, layouts, readiness
         self._selections: dict[str, Latest[list[VlanPath]]] = {}
         self._has_replied = set[PathKey]()

@@ -10,13 +10,13 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.loops import UplinkNetwork
 from vswitchctl.model.document.derived_macs import probe_mac, probe_target_mac
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 
 class LoopProbes:
     """Thread-safe. read: the topologies of this host."""
 
-    def __init__(self, host: str, read: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, host: str, read: Callable[[], Intent], loop: LoopHandle) -> None:
         self._host, self._read, self._loop = host, read, loop
 
     def send(self, places: Iterable[UplinkNetwork]) -> None:

@@ -18,8 +18,8 @@ from vswitchctl.memo import same
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import SEPARATE, Uplink, link_name
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.topology.graph.paths import Wires, entries, wires
 from vswitchctl.worker import Worker
 
@@ -82,14 +82,14 @@ class LanEntries:
 class LanEntryAnnouncer(Worker, Watcher):
     """Announces by the uplinks of this host, after a pass that changed something. Thread-safe."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle) -> None:
         super().__init__("announcements to physical LANs", self._look)
         self._read = read
         self._loop = loop
         self._known: dict[str, LanEntries] = {}
         self._dues: list[tuple[float, str, list[Entry]]] = []
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         if after.changes:
             self.wake()
@@ -114,7 +114,7 @@ class LanEntryAnnouncer(Worker, Watcher):
 
     def _announce(self, known: LanEntries, moved: Collection[Entry]) -> None:
         """Announce what still enters there, by uplinks that are ports of this host's bridges."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         numbers = {} if last.ovs is None else last.ovs.ofports
         ports = {spec.owner: key for key, spec in last.desired.ovs.ports.items() if key in numbers}
         owners = known.owners()

@@ -13,8 +13,9 @@ from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.worker import Worker
@@ -27,26 +28,24 @@ class StoppedStandbys(Worker, Watcher):
     """Asks after each pass in which other heartbeats were heard than before. Thread-safe."""
 
     def __init__(
-        self, host: str, read: Callable[[], Intent], loop: Loop, answers: Callable[[str], bool]
+        self, host: str, read: Callable[[], Intent], loop: LoopHandle, answers: Callable[[str], bool]
     ) -> None:
         """host: this one. answers: whether another host's daemon does; may block for some seconds."""
         super().__init__("checks of standby hosts", self._look)
         self._host, self._read, self._loop, self._answers = host, read, loop, answers
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         if _heard(before) != _heard(after):
             self.wake()
 
     def _look(self) -> float | None:
         """The worker's task: returns seconds until the next turn."""
-        heard, found = _heard(self._loop.current()[0]), set[int]()
+        heard, found = _heard(self._loop.snapshot().last_pass), set[int]()
         for stored in self._read().values() if heard else ():
             if stored.topology.routers:
                 found.update(stopped(stored.topology, self._host, heard, self._answers))
-        if found != self._loop.state.stopped:
-            self._loop.state.stopped = frozenset(found)
-            self._loop.mark()
+        self._loop.submit(IGNORED_HEARTBEATS, frozenset(found))
         return RECHECK_SECONDS if found else None
 
 

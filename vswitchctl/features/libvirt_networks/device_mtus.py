@@ -17,8 +17,8 @@ from vswitchctl.memo import Latest
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import is_ours
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
@@ -34,7 +34,7 @@ class DeviceMtus(Watcher):
     its VM may depend on that MTU. Such a device gets its original MTU back when it is released.
     """
 
-    def __init__(self, read_intent: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
         self._read_intent = read_intent
         self._loop = loop
         self._adjustable_nics = Latest(_adjustable_nics)
@@ -48,12 +48,12 @@ class DeviceMtus(Watcher):
     def close(self) -> None:
         self._worker.close()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         if after.domains is not None and (after.domains.domains or after.domains.networks):
             self._worker.wake()
 
     def _correct(self) -> None:
-        last = self._loop.current()[0]
+        last = self._loop.snapshot().last_pass
         if last.stale or last.domains is None or last.netlink is None:
             return
         domains, plugged = last.domains, last.netlink.owned.taps

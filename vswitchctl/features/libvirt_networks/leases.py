@@ -12,8 +12,8 @@ from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
@@ -27,7 +27,7 @@ RETRY_INTERVAL = 10.0
 class LeasePublisher(Watcher):
     """Updates the leases after each reconcile pass, in a thread of its own."""
 
-    def __init__(self, read_intent: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
         self._read_intent = read_intent
         self._loop = loop
         self._leases = Latest(_leases)
@@ -40,12 +40,12 @@ class LeasePublisher(Watcher):
     def close(self) -> None:
         self._worker.close()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         if after.domains is not None and after.domains.networks:
             self._worker.wake()
 
     def _publish(self) -> float | None:
-        last = self._loop.current()[0]
+        last = self._loop.snapshot().last_pass
         if last.stale or last.domains is None:
             return None
         leases, failures = self._leases(self._read_intent(), last.domains), dict[str, str]()

@@ -26,8 +26,8 @@ from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.events import EventKind, NewEvent
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.members import effective
 from vswitchctl.topology.queries.libvirt_networks import own_networks
@@ -52,7 +52,7 @@ class Membership(Watcher):
 
     host: str
     store: IntentDatabase
-    loop: Loop
+    loop: LoopHandle
     journal: Journal
     answers: Callable[[str], bool]
     _told: Mapping[Owner, str] | None = None
@@ -80,7 +80,7 @@ class Membership(Watcher):
         self._networks.wake()
         self._members.wake()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """A reconcile pass has seen other domains, or another intent."""
         if before.domains is not after.domains or before.outcomes.keys() != after.outcomes.keys():
             self.wake()

@@ -25,8 +25,8 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.plurals import counted
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
@@ -52,7 +52,7 @@ class _Copy(NamedTuple):
 class TranslationStandby(Worker, Watcher):
     """Thread-safe."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop, peers: Peers, appctl: Unixctl) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle, peers: Peers, appctl: Unixctl) -> None:
         super().__init__("copy NAT connections to the standby host", self._look)
         self._read = read
         self._loop = loop
@@ -62,7 +62,7 @@ class TranslationStandby(Worker, Watcher):
         self._copies: dict[Owner, _Copy] = {}
         self._translating: frozenset[Owner] = frozenset()
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         was, now = ((one.desired.answered, one.ovs and one.ovs.heard) for one in (before, after))
         if after.changes or was != now:
@@ -70,7 +70,7 @@ class TranslationStandby(Worker, Watcher):
 
     def _look(self) -> float | None:
         """See `Worker`."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         heard = frozenset[int]().union(*(last.ovs.heard.values() if last.ovs else ()))
         settled, retries, follows = set[Owner](), False, False
         for owner, zone, router in tuple(self._shared()):

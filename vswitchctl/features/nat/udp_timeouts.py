@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable
 
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
@@ -39,7 +39,7 @@ def zones_with_nat(intent: Intent, host: str) -> set[int]:
 class NatTimeouts(Worker, Watcher):
     """Updates the timeouts when the zones or the bridges change. Thread-safe."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle) -> None:
         super().__init__("set the timeouts of NAT connections", self._update)
         self._read = read
         self._loop = loop
@@ -47,15 +47,15 @@ class NatTimeouts(Worker, Watcher):
         self._foreign_zones = frozenset[int]()
         self._next_check = 0.0
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
-        if doings.flows:  # A bridge may be new.
+        if pass_changes.flows:  # A bridge may be new.
             self._next_check = 0.0
         self.wake()
 
     def _update(self) -> float | None:
         """Write the timeouts, and return the seconds until the next check. See `Worker`."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         if last.ovs is None or last.stale:
             return None
         nat_zones = zones_with_nat(self._read(), self._loop.host)

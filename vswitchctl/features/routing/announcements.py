@@ -24,8 +24,8 @@ from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Uplink, link_name
-from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.passes import Doings, Pass, Watcher
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.topology.queries.nat import sharing_routers
 from vswitchctl.worker import Worker
 
@@ -68,7 +68,7 @@ class _Round:
 class AddressAnnouncer(Worker, Watcher):
     """Announces moved addresses after each pass that applied a new generation. Thread-safe."""
 
-    def __init__(self, read: Callable[[], Intent], loop: Loop) -> None:
+    def __init__(self, read: Callable[[], Intent], loop: LoopHandle) -> None:
         super().__init__("announcements of addresses", self._look)
         self._read = read
         self._loop = loop
@@ -76,14 +76,14 @@ class AddressAnnouncer(Worker, Watcher):
         self._outer: dict[str, dict[Address, Placement]] = {}
         self._rounds: list[_Round] = []
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """See `Watcher.passed`."""
         if _generations(before) != _generations(after) or _port_states(before) != _port_states(after):
             self.wake()
 
     def _look(self) -> float | None:
         """The worker's task: send what is due; returns seconds until the next turn. Raises Unreachable."""
-        last, _ = self._loop.current()
+        last = self._loop.snapshot().last_pass
         made, intent, now = _generations(last), self._read(), time.monotonic()
         for name, stored in intent.items():
             if made.get(name) == stored.generation:

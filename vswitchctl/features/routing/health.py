@@ -17,10 +17,10 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHopProbe
 from vswitchctl.model.topology import Topology, Uplink, split_end
 from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_cause, vlan_cause
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 
-def observe_next_hops(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def observe_next_hops(loop: LoopHandle, snapshot: HostSnapshot) -> Iterator[HealthView]:
     """Probe the next hops of this host. The bridges learn the MACs of the next hops from the replies."""
 
     def openflow_of(bridge: str) -> OpenFlowDriver:
@@ -32,7 +32,7 @@ def observe_next_hops(loop: Loop, snapshot: HostSnapshot) -> Iterator[HealthView
     probes = snapshot.last_pass.desired.next_hop_probes
     replied, errors = probe_next_hops([probe for probe in probes if _can_send(probe)], openflow_of)
     # An apply or a migration may have moved a next hop meanwhile. Its silence at the old port means nothing.
-    current = set(loop.current()[0].desired.next_hop_probes)
+    current = set(loop.snapshot().last_pass.desired.next_hop_probes)
     valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
     return judge_next_hops(snapshot, valid, replied, errors)
 

@@ -29,7 +29,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import OVERHEAD
 
@@ -84,7 +84,7 @@ class TunnelGroup:
 class TunnelObserver:
     """Observes the tunnels of this host and of the remote switches that it manages."""
 
-    def __init__(self, loop: Loop, layouts: Layouts) -> None:
+    def __init__(self, loop: LoopHandle, layouts: Layouts) -> None:
         self._loop, self._layouts = loop, layouts
 
     def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
@@ -122,7 +122,7 @@ class TunnelObserver:
         for group in groups:
             if group.place not in switches:
                 switches[group.place] = read_switch(self._loop, group.stored, group.place)
-            group.read_bfd(switches[group.place], self._loop.failed_ports)
+            group.read_bfd(switches[group.place], self._loop.snapshot().failed_ports)
 
     def _check_own_ends(self, snapshot: HostSnapshot, groups: Sequence[TunnelGroup]) -> None:
         devices = self._loop.netlink.read().addressed if groups else {}

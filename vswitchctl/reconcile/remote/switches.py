@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from vswitchctl.memo import same
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
@@ -22,14 +22,12 @@ from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevi
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, OvsBridgeSpec, Owner
 from vswitchctl.model.topology import Bridge, Topology
-from vswitchctl.reconcile.passes import Doings, Outcome, Pass, Watcher
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
 from vswitchctl.reconcile.protocol import Progress
 from vswitchctl.reconcile.remote.joined import both, confined, united, united_ovs
 from vswitchctl.reconcile.remote.known import KnownSwitches, Parts
 from vswitchctl.time_scale import scaled
-
-if TYPE_CHECKING:
-    from vswitchctl.reconcile.loop import Loop
 
 LOG = logging.getLogger(__name__)
 
@@ -165,7 +163,7 @@ class RemoteSwitches(Watcher):
         self._left = dict(leftovers.read())
         self._remotes: dict[str, _Remote] = {}
         self._lock = threading.Lock()
-        self._doings: list[Doings] = []
+        self._pass_changes: list[PassChanges] = []
         self._known: dict[str, tuple[Stored, Mapping[str, RemoteSwitch]]] = {}
         self._closing = threading.Event()
 
@@ -191,21 +189,21 @@ class RemoteSwitches(Watcher):
             if remote.thread.ident is None:
                 remote.thread.start()
 
-    def join(self, done: Pass, doings: Doings) -> Pass:
+    def join(self, done: Pass, pass_changes: PassChanges) -> Pass:
         """Merge a pass of the host with the results of its switches since the last one."""
         if not self._remotes:
             return done
         with self._lock:
-            news, self._doings = self._doings, []
+            news, self._pass_changes = self._pass_changes, []
         for one in news:
-            doings.changes += one.changes
-            doings.flows += one.flows
-            doings.meters += one.meters
+            pass_changes.changes += one.changes
+            pass_changes.flows += one.flows
+            pass_changes.meters += one.meters
             for bridge, count in one.flow_mods.items():
-                doings.sent(bridge, count)
+                pass_changes.sent(bridge, count)
         outcomes, passes, gone = dict(done.outcomes), [], False
         for place, remote in self._remotes.items():
-            last, _ = remote.loop.current()
+            last = remote.loop.snapshot().last_pass
             passes.append(confined(last, remote.declared))
             for name in list(remote.of):
                 found = _outcome(place, remote, name, last)
@@ -215,8 +213,8 @@ class RemoteSwitches(Watcher):
                     gone = True
         if gone:
             self._remember()
-        if doings.found is not None:
-            doings.found = united_ovs(doings.found, passes)
+        if pass_changes.found is not None:
+            pass_changes.found = united_ovs(pass_changes.found, passes)
         return replace(
             done,
             outcomes=outcomes,
@@ -322,11 +320,11 @@ class RemoteSwitches(Watcher):
 
     # -- called by the loops, in their threads --------------------------------------------------------------
 
-    def passed(self, before: Pass, after: Pass, doings: Doings) -> None:
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Queue the changes to be joined to the host's pass."""
-        if doings.changes or doings.flows or doings.meters or doings.flow_mods:
+        if pass_changes.changes or pass_changes.flows or pass_changes.meters or pass_changes.flow_mods:
             with self._lock:
-                self._doings.append(doings)
+                self._pass_changes.append(pass_changes)
         self.on_change()
 
     def hangs(self) -> None:
@@ -343,7 +341,7 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     """The outcome of a topology at a switch. gone: it has no part there any more."""
     stored, bridges = remote.parts.get(name), remote.of[name]
     generation = 0 if stored is None else stored.generation
-    if last.number <= remote.since[name] and remote.loop.lock.hang() is None:
+    if last.number <= remote.since[name] and remote.loop.snapshot().hang is None:
         waiting = dict.fromkeys(bridges, f"the daemon has not checked switch {place} yet")
         return Outcome(generation, verified=False, failures={}, pending=waiting)
     if last.stale:

@@ -19,6 +19,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status
 from vswitchctl.reconcile.passes import Outcome, Pass
+from vswitchctl.reconcile.snapshot import Snapshot
 
 IN_SYNC, FAILED, PENDING, STALE, APPLYING = map(Status, ("in-sync", "failed", "pending", "stale", "applying"))
 
@@ -64,9 +65,9 @@ class Host:
         }
         self.service = DeclaredService(site, self, site.peers(name))  # type: ignore[arg-type]
 
-    def current(self) -> tuple[Pass, None]:
+    def snapshot(self) -> Snapshot:
         outcome = Outcome(self.generation, not self.failures, self.failures, {})
-        return Pass(1, {"day": outcome}, stale=self.stale), None
+        return Snapshot(Pass(1, {"day": outcome}, stale=self.stale))
 
 
 class Site:

@@ -12,7 +12,9 @@ from tests.support.samples.separate_acls import allow, lan
 from vswitchctl.features.conntrack.zone_limits import LOOK_SECONDS, FairShare, shares
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
-from vswitchctl.reconcile.passes import Delta, Doings, Pass
+from vswitchctl.reconcile.diff import Delta
+from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.reconcile.snapshot import Snapshot
 
 USERSPACE, KERNEL = 3_000_000, 262_144
 """Connections that Open vSwitch's own table takes, and what Linux often allows."""
@@ -99,21 +101,21 @@ def test_limits_are_read_again_for_other_interfaces_or_a_new_switch_and_not_for_
         asked.append(command)
         return str(USERSPACE) if command.endswith("maxconns") else ""
 
-    def reads(doings: Doings) -> bool:
+    def reads(pass_changes: PassChanges) -> bool:
         asked.clear()
-        watcher.passed(Pass(), Pass(changes=1), doings)
+        watcher.passed(Pass(), Pass(changes=1), pass_changes)
         assert 0 < watcher._look() <= LOOK_SECONDS
         return "dpctl/ct-get-limits" in asked
 
     bridges = {"br": SimpleNamespace(datapath_type="netdev", far=False)}
     last = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
-    loop = SimpleNamespace(host="hv1", current=lambda: (last, None))
+    loop = SimpleNamespace(host="hv1", snapshot=lambda: Snapshot(last))
     stored = Stored(lan(), 1, {}, zones={"a:i": 1})
     watcher = FairShare(lambda: {"lan": stored}, loop, appctl)
-    assert reads(Doings())
+    assert reads(PassChanges())
     change = PolicyChange("acls", "a", (Rule.model_validate(allow()),))
     stored = replace(stored, topology=change.applied(stored.topology))
-    assert not reads(Doings())
-    assert reads(Doings(flows=[("br", Delta({}, {}, {}))]))
+    assert not reads(PassChanges())
+    assert reads(PassChanges(flows=[("br", Delta({}, {}, {}))]))
     stored = replace(stored, zones={"a:i": 1, "b:i": 2})
-    assert reads(Doings())
+    assert reads(PassChanges())

@@ -21,7 +21,7 @@ from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.reconcile.passes import Doings, Pass
+from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load
 from vswitchctl.topology.validate import validate
@@ -132,9 +132,9 @@ def test_a_takeover_is_an_event_at_both_hosts() -> None:
     topology = site(2)
     alone, beside = Pass(desired=host(topology, 1, ())), Pass(desired=host(topology, 1, (2,)))
     left = 2 - len({gateway.tag for gateway in beside.desired.answered})
-    told = [one.kind for one in derive_events(alone, beside, Doings(), {})[0]]
+    told = [one.kind for one in derive_events(alone, beside, PassChanges(), {})[0]]
     assert told == [EventKind.GATEWAY_LEFT] * left
-    told = [one.kind for one in derive_events(beside, alone, Doings(), {})[0]]
+    told = [one.kind for one in derive_events(beside, alone, PassChanges(), {})[0]]
     assert told == [EventKind.GATEWAY_TAKEN] * left and left
 
 

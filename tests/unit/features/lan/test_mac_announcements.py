@@ -15,6 +15,7 @@ from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.snapshot import Snapshot
 
 HOSTS = ("hv1", "hv2", "hv3")
 
@@ -77,8 +78,8 @@ class Host:
         self.openflow = SimpleNamespace(send_frames=self._send)
         self.announcer = LanEntryAnnouncer(lambda: self.intent, self)  # type: ignore[arg-type]
 
-    def current(self) -> tuple[Pass, None]:
-        return self.last, None
+    def snapshot(self) -> Snapshot:
+        return Snapshot(self.last)
 
     def at(self, bridge: str) -> Host:
         return self

@@ -11,6 +11,7 @@ from tests.support.simulation.compiled import allocated
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.features.nat.standby_connections import TranslationStandby
+from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.load import load
 
 TOPOLOGY = load(ROOT / "tests/multihost/nat.yaml").require()
@@ -23,7 +24,7 @@ class Standby:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, host: str) -> None:
         self.copied: list[str] = []
         self.last = SimpleNamespace()
-        loop = SimpleNamespace(host=host, current=lambda: (self.last, None))
+        loop = SimpleNamespace(host=host, snapshot=lambda: Snapshot(self.last))
         stored = allocated(TOPOLOGY)
         self._standby = TranslationStandby(lambda: {TOPOLOGY.name: stored}, loop, None, None)
         monkeypatch.setattr(self._standby, "_transfer", self._transfer)

@@ -14,6 +14,7 @@ from vswitchctl.features.routing.moved_addresses import Address, Audience, holde
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Outcome, Pass
+from vswitchctl.reconcile.snapshot import Snapshot
 
 FIVE = Address("lan", 4, int.from_bytes(bytes([10, 0, 0, 5]), "big"))
 
@@ -81,7 +82,7 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
     monkeypatch.setattr(announce, "copies_to", lambda ports, *_: ports)
     intent, sent = {}, {}
     loop: Any = SimpleNamespace(
-        current=lambda: (Pass(outcomes={"t": Outcome(intent["t"].generation, True, {}, {})}), None),
+        snapshot=lambda: Snapshot(Pass(outcomes={"t": Outcome(intent["t"].generation, True, {}, {})})),
         at=lambda _: SimpleNamespace(openflow=SimpleNamespace(send_frames=sent.__setitem__)),
     )
     announcer = announce.AddressAnnouncer(lambda: intent, loop)

@@ -8,10 +8,10 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.document.placement import is_switch, remote_switches
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs
-from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.handle import LoopHandle
 
 
-def read_switch(loop: Loop, stored: Stored, place: str) -> ObservedOvs | None:
+def read_switch(loop: LoopHandle, stored: Stored, place: str) -> ObservedOvs | None:
     """Return the state of this host's switch or of a remote switch, or None if it is not available.
 
     The observer of the kind 'switch' and the sync status report a database that does not reply.

@@ -1,0 +1,56 @@
+"""Compare desired with observed flows, meters and devices. `device_diff.py` orders the device changes."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
+
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
+
+
+@dataclass(frozen=True, slots=True)
+class Delta(Generic[K, V]):
+    """add: key -> desired. change: key -> (observed, desired). remove: key -> observed."""
+
+    add: dict[K, V]
+    change: dict[K, tuple[V, V]]
+    remove: dict[K, V]
+
+    def __bool__(self) -> bool:
+        return bool(self.add or self.change or self.remove)
+
+
+def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
+    """Compare two keyed states; cost is one look-up per key of either side."""
+    if desired == observed:
+        return Delta({}, {}, {})
+    if not observed and isinstance(desired, dict):
+        return Delta(desired, {}, {})  # no copy of a new bridge's flows: nothing changes a `Delta`
+    add: dict[K, V] = {}
+    change: dict[K, tuple[V, V]] = {}
+    for key, value in desired.items():
+        there = observed.get(key)
+        if there is None:
+            add[key] = value
+        elif there != value:
+            change[key] = (there, value)
+    remove = {key: value for key, value in observed.items() if key not in desired}
+    return Delta(add, change, remove)
+
+
+def diff_flows(
+    desired: PartedTable | None, observed: FlowTable, settled: PartedTable | None
+) -> Delta[FlowKey, FlowValue]:
+    """Compare the desired and the observed flows of a bridge.
+
+    `settled` is an earlier desired table that is known to equal the observed flows. If there is such a table,
+    only the parts that have changed since then are compared.
+    """
+    if settled is None or desired is None:
+        return diff({} if desired is None else desired.whole, observed)
+    old_flows, new_flows = desired.changed_since(settled)
+    return diff(new_flows, old_flows)

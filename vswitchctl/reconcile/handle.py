@@ -1,0 +1,111 @@
+"""The interface through which background workers, plans and queries use a reconcile loop."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Protocol
+
+from vswitchctl.drivers.libvirt.driver import LibvirtDriver
+from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
+from vswitchctl.model.document.placement import RemoteSwitch
+from vswitchctl.model.state.host_protection import DeviceProtection
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.resources import ObservedOvs, PortKey
+from vswitchctl.reconcile.passes import Watcher
+from vswitchctl.reconcile.preview import Preview
+from vswitchctl.reconcile.protocol import Netlink, Ovs
+from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
+from vswitchctl.reconcile.watchdog import Activity
+
+
+class LoopHandle(Protocol):
+    """The reconcile loop of a host or of a remote switch. Any thread may call these methods."""
+
+    host: str
+    netlink: Netlink
+    ovs: Ovs
+    openflow: OpenFlowDriver
+    domains: LibvirtDriver | None
+    preview: Preview
+
+    def snapshot(self) -> Snapshot:
+        """Return the current state of the loop. This method does no I/O and does not wait for a pass."""
+
+    def submit(self, fact: Fact[Value], value: Value) -> None:
+        """Set the value of a fact, and request a pass if the value has changed."""
+
+    def mark(self, bridge: str | None = None) -> None:
+        """Request a pass. If a bridge is given, the pass reads the flows of that bridge again."""
+
+    def watch(self, watcher: Watcher) -> None:
+        """Call the watcher at every step and after every pass from now on."""
+
+    def wait(self, seen: Snapshot, timeout: float) -> Snapshot:
+        """Wait at most `timeout` seconds until the last pass or the step differs from `seen`."""
+
+    def begun(self) -> int:
+        """Return the number of the latest pass that has begun. The next pass sees all later writes."""
+
+    @property
+    def stopping(self) -> bool:
+        """Return whether the loop has been told to stop."""
+
+    @property
+    def remote(self) -> RemoteLoops | None:
+        """Return the loops of the remote switches. The loop of a remote switch returns None."""
+
+    def at(self, bridge: str) -> LoopHandle:
+        """Return the loop that manages a bridge: this loop, or the loop of a remote switch."""
+
+    def hangs(self) -> dict[str, Activity]:
+        """Return the hangs of this host's loop and of the loops of its remote switches."""
+
+    def paused(self) -> AbstractContextManager[None]:
+        """Wait for the running pass, and delay further passes until the block ends.
+
+        Raises Unreachable if the loop hangs, or if a remote switch stays busy for too long.
+        """
+
+    def try_pause(self, timeout: float) -> AbstractContextManager[bool]:
+        """Pause the loop if that is possible within `timeout` seconds, and yield whether it is paused.
+
+        A negative timeout sets no limit. Raises Unreachable if the loop hangs.
+        """
+
+    def read_intent(self) -> Intent:
+        """Return the topologies that the next pass will read. Raises Unreachable."""
+
+    def read_protections(self) -> tuple[DeviceProtection, ...]:
+        """Read the filters that protect the host's IP stack from the kernel. Raises ApplyError."""
+
+    def ofports(self) -> Mapping[PortKey, int]:
+        """Return the OpenFlow numbers of our ports. Raises Unreachable.
+
+        The numbers on remote switches come from the last pass.
+        """
+
+    def flows(self, bridge: str) -> ObservedFlows:
+        """Return the flows of a bridge, and read them first if they may have changed. Raises Unreachable.
+
+        The next pass may modify the result, so use or copy the result while the loop is paused.
+        """
+
+    def meters(self, bridge: str) -> ObservedMeters:
+        """Return the meters of a bridge, which are cached like its flows. Raises Unreachable, ApplyError."""
+
+    def most_meters(self, datapath: str, ovs: ObservedOvs) -> int | None:
+        """Return the highest meter ID of a datapath type, or None if none of our bridges on it replies."""
+
+
+class RemoteLoops(Protocol):
+    """The reconcile loops of the switches that run no daemon."""
+
+    def at(self, bridge: str) -> LoopHandle | None:
+        """Return the loop of the remote switch that has a bridge, or None."""
+
+    def loops(self) -> Sequence[LoopHandle]:
+        """Return the loops of all remote switches."""
+
+    def reached(self, place: str, switch: RemoteSwitch) -> AbstractContextManager[LoopHandle]:
+        """Yield the loop of a switch. A switch that no topology names is connected until the block ends."""

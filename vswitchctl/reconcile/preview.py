@@ -1,0 +1,56 @@
+"""Calculate what a reconcile pass would do, without changing the host."""
+
+from __future__ import annotations
+
+from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs
+from vswitchctl.pipeline.kinds import Kind as FlowKind
+from vswitchctl.reconcile.device_diff import WiringPlan
+from vswitchctl.reconcile.diff import Delta, diff_flows
+from vswitchctl.reconcile.flow_replica import FlowReplica
+from vswitchctl.reconcile.host_state import HostState
+
+
+class Preview:
+    """Reads, compiles and compares with the caches of a loop. Pause the loop while you use this object."""
+
+    def __init__(self, state: HostState, replica: FlowReplica) -> None:
+        self._state = state
+        self._replica = replica
+        self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
+        """For each datapath, when `rehearsal.py` last probed it and which kinds of flows it accepted."""
+
+    def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
+        """Read the kernel's devices and the underlays. Raises ApplyError."""
+        return self._state.read_netlink(ovs)
+
+    def facts(self, ovs: ObservedOvs, netlink: ObservedNetlink) -> Facts:
+        """Return the facts about the host that the compiler needs."""
+        return self._state.facts(ovs, netlink)
+
+    def system_datapath(self, ovs: ObservedOvs) -> bool:
+        """Check whether bridges with the datapath 'auto' use the kernel datapath."""
+        return self._state.system_datapath(ovs)
+
+    def compile(
+        self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink, *, planned: str
+    ) -> DesiredState:
+        """Return the desired state. The topology `planned` stays cached, because it may be applied soon."""
+        self._state.expect(planned)
+        return self._state.compile(intent, ovs, netlink)
+
+    def diff_devices(self, desired: DesiredState, netlink: ObservedNetlink, ovs: ObservedOvs) -> WiringPlan:
+        """Return the device changes that lead to the desired state."""
+        return self._state.plan(desired.netlink, desired.ovs, netlink, ovs)
+
+    def diff_flows(
+        self, bridge: str, desired: PartedTable | None, observed: FlowTable | None
+    ) -> Delta[FlowKey, FlowValue]:
+        """Return the flow changes of a bridge. None stands for a bridge that is not desired or not there."""
+        settled = None if observed is None else self._replica.settled(bridge)
+        return diff_flows(desired, observed or {}, settled)
+
+    def is_in_sync(self, bridge: str) -> bool:
+        """Check whether the flows of a bridge are known to equal the flows that a pass compiled."""
+        return self._replica.settled(bridge) is not None
