@@ -23,11 +23,11 @@ from vswitchctl.diagnostics.verification.proof import VerifyService
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.features.conntrack.transfer import ConnectionSender
 from vswitchctl.features.lan.bpdus import findings as bpdu_findings
 from vswitchctl.features.lan.loops import findings as loop_findings
 from vswitchctl.features.port_security.duplicate_macs import findings
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.migration.outgoing import ConnectionSender
 from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import is_switch_stopped

@@ -34,7 +34,7 @@ from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.features.nat.standby_connections import TranslationStandby
 from vswitchctl.features.nat.udp_timeouts import NatTimeouts
 from vswitchctl.features.routing.announcements import AddressAnnouncer
-from vswitchctl.migration.announce import Announcer
+from vswitchctl.migration.arrived_vms import Announcer
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
 from vswitchctl.migration.incoming import ConnectionReceiver

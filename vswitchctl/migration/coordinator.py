@@ -14,7 +14,7 @@ from vswitchctl.drivers.conntrack.select import REFRESH
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import same
-from vswitchctl.migration.announce import Announcer
+from vswitchctl.migration.arrived_vms import Announcer
 from vswitchctl.migration.departed import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, port_flows
 from vswitchctl.migration.incoming import ConnectionReceiver

@@ -17,9 +17,9 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.conntrack.select import REFRESH, fading, missing, unrenewed
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.features.conntrack.transfer import connection_table, request_connections
 from vswitchctl.logs import about
 from vswitchctl.migration.history import MigrationHistory, Transfer
-from vswitchctl.migration.outgoing import connection_table, request_connections
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Intent, Stored

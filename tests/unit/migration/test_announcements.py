@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.shared_lan import site
-from vswitchctl.migration.announce import Announcer
+from vswitchctl.migration.arrived_vms import Announcer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import Move

@@ -17,10 +17,10 @@ from vswitchctl.drivers.conntrack.select import REFRESH, missing, select_transfe
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.features.conntrack.transfer import connection_table, request_connections
 from vswitchctl.features.nat.hosts import SharedRouter, host_to_copy, shared_routers
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.migration.outgoing import connection_table, request_connections
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner

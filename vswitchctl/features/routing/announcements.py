@@ -2,7 +2,7 @@
 
 Neighbours would send to the former MAC until their ARP cache entry ages out, after 45 s on Linux, and hours
 on routers. Each daemon announces to the ports of its own bridges, once their flows are programmed, so no such
-frame crosses a link. Only changes are announced. `migration/announce.py` does it for live migration.
+frame crosses a link. Only changes are announced. `migration/arrived_vms.py` does it for live migration.
 
 The outer addresses of NAT routers are also announced when they are new, when an uplink gets a link, and when
 the daemon starts. On a LAN of several hosts, table lan_to passes only the announcements of the right host.
