@@ -11,9 +11,8 @@ from itertools import chain
 from typing import Final
 
 from vswitchctl.api.host import Host
-from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, limit_errors
+from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, entity_errors, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound
-from vswitchctl.features.acl.checks import concerned
 from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Stored
@@ -26,7 +25,7 @@ from vswitchctl.topology.loading.plain_data import load_data
 from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.sharing import shares_layout
 from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
-from vswitchctl.topology.validate import changed_policy, new_dhcp_errors, validate_edit
+from vswitchctl.topology.validate import new_value_errors, policy_subject, validate_edit
 
 
 def known(host: Host, name: str) -> Stored | None:
@@ -98,7 +97,7 @@ def check(
 
     `known` is the stored topology that the document replaces. The parts that are the same in both are treated
     as valid. `past` returns earlier versions of the topology, and is called only if the document exceeds a
-    limit or has a DHCP value that dnsmasq cannot serve.
+    limit or has a value that only earlier releases accepted.
     """
     topology, sources = document.topology, document.sources
 
@@ -111,7 +110,7 @@ def check(
         errors = (
             tuple(limit_errors(topology, sources, stored_versions, LAYOUT_LIMITS))
             or _errors(document, known)
-            or new_dhcp_errors(topology, partial(place_in, sources, topology), stored_versions)
+            or new_value_errors(topology, partial(place_in, sources, topology), stored_versions)
             or tuple(limit_errors(topology, sources, stored_versions, POLICY_LIMITS))
         )
     if errors:
@@ -144,12 +143,9 @@ def _found_in_policy(document: TopologyDocument, former: Topology) -> tuple[Find
     def place(path: Path) -> Place:
         return place_in(document.sources, topology, path)
 
-    errors = validate_edit(topology, former, place)
-    if errors:
-        return errors
-    changed = {name for one in changed_policy(topology, former) for name in concerned(topology, *one)}
-    costs = acl_costs(topology, [name for name in topology.acls if name in changed])
-    return tuple(over_budget(costs, place))
+    return validate_edit(topology, former, place) or tuple(
+        entity_errors(topology, "acls", policy_subject(topology, former).acls, place)
+    )
 
 
 _errors: Final = Latest(_found)

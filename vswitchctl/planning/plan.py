@@ -7,16 +7,12 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
 
+from vswitchctl.compiler.compile import Compiler
 from vswitchctl.compiler.wiring import outer_wiring
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.diagnostics.verification.impact import with_impact
-from vswitchctl.features.dhcp.plan import service_warnings
-from vswitchctl.features.lan.plan import refuse_older_hosts, shared_lan_warnings
-from vswitchctl.features.libvirt_networks.compile import own_networks
-from vswitchctl.features.libvirt_networks.plan import with_networks, without_networks
-from vswitchctl.features.qos.plan import refuse_uplink_queues
-from vswitchctl.features.tunnels.compile_underlay import UnderlayCompiler, needs_bridge
+from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.placement import local_part
@@ -31,15 +27,16 @@ from vswitchctl.pipeline.app import App
 from vswitchctl.planning.candidate import desired_with, own_part
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
+from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.planning.numbers import CandidateNumbers
 from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.refuse import (
     refuse_bypassed,
     refuse_conflicts,
+    refuse_in_cluster,
     refuse_invalid,
     refuse_loss_of_tc,
     refuse_taken_nics,
-    refuse_unenforced,
     warnings_of,
 )
 from vswitchctl.planning.refuse_uplinks import idle_warnings, refuse_used_uplinks
@@ -55,6 +52,7 @@ from vswitchctl.topology.members import addresses, with_members
 from vswitchctl.topology.queries.current_hosts import relocated
 from vswitchctl.topology.sharing import sharing
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
+from vswitchctl.topology.validate import all_checks
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -101,6 +99,8 @@ class Planner:
         self._hosts = hosts
         self._loop = loop
         self._apps = apps
+        self._features = tuple(load_hooks(PlanHooks).values())
+        all_checks()  # The first request should not have to wait for the imports.
         self._remote = RemotePlanner(loop, apps)
         self._halves, self._declared, self._numbers = Halves(), Halves(), CandidateNumbers()
         self._accepted: tuple[object, ...] = ()
@@ -136,11 +136,13 @@ class Planner:
             if impact:
                 view = with_impact(intent, settled, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
-        joined = shared_lan_warnings(document.topology, known)
+        of_features = [
+            text for hooks in self._features for text in hooks.change_warnings(document.topology, known)
+        ]
         lost = lost_members(known, settled.topology, settled.refused)
         machines = *machine_warnings(declared, host.facts.vms), *lost
         machines += tuple(mtu_warnings(known, settled, self._domains(), host.netlink.owned.taps))
-        warnings = (*view.warnings, *joined, *machines)
+        warnings = (*view.warnings, *of_features, *machines)
         former = known.declared if known is not None else None
         chosen = changed_addresses(candidate.declared, former)
         kept = () if document.exact else standalone_nodes(document.topology, former)
@@ -168,7 +170,7 @@ class Planner:
         """Return the candidate as the file declares it, without members and migrations."""
         topology = document.topology
         self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
-        refuse_older_hosts(topology, intent.get(topology.name), self._hosts)
+        refuse_in_cluster(topology, intent.get(topology.name), self._hosts)
         stored = intent.get(topology.name) or Stored(topology, 0, {}, home=self._loop.host)
         refuse_new_keys(topology, stored.home or self._loop.host, self._hosts)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
@@ -206,17 +208,20 @@ class Planner:
     def _view(self, candidate: Stored, desired: DesiredState, host: _Host, *, flows: bool) -> PlanView:
         topology = candidate.topology
         here = self._here(topology, candidate)
-        in_libvirt = own_networks(self._loop.host, candidate)
+        plan = HostPlan(candidate, desired, self._loop.host, self._domains())
+        resources = [hooks.plan_apply(plan) for hooks in self._features]
+        changes = [change for resource in resources for change in resource.changes]
+        planned_entities = {change.entity for change in changes}
         lacking = (
             f"{one.entity}: {why}"
             for one, why in desired.pending.items()
-            if one.topology == topology.name and one not in in_libvirt
+            if one.topology == topology.name and one.entity not in planned_entities
         )
         warnings = (
             *warnings_of(topology, here, host.netlink, host.facts),
             *idle_warnings(here, host.netlink, host.ovs),
             *(f"{entity}: {text}" for entity, text in external_bridges(topology)),
-            *service_warnings(topology.name, desired),
+            *(text for hooks in self._features for text in hooks.host_warnings(plan)),
             *lacking,
         )
         view = machine_view(
@@ -229,7 +234,8 @@ class Planner:
             warnings=warnings,
             vms=host.facts.vms,
         )
-        return with_networks(view, candidate, desired, self._loop.host, self._domains())
+        warnings = (*view.warnings, *(text for resource in resources for text in resource.warnings))
+        return view.model_copy(update={"changes": (*view.changes, *changes), "warnings": warnings})
 
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
@@ -241,7 +247,7 @@ class Planner:
     def _underlay_without(self, name: str, facts: Facts) -> DesiredState:
         """Return the underlay that remains without a topology."""
         try:
-            return UnderlayCompiler(self._apps).compile(self._beside(name), facts)
+            return Compiler(self._apps).compile({}, facts, beside=self._beside(name))
         except Exception:
             if not self._loop.snapshot().last_pass.desired.faults:
                 raise
@@ -256,7 +262,11 @@ class Planner:
             view = machine_view(
                 self._loop, stored, left, host.netlink, host.ovs, flows=False, vms=host.facts.vms
             )
-        changes = (*view.changes, *without_networks(stored, self._domains(), self._loop.host))
+        plan = HostPlan(stored, left, self._loop.host, self._domains())
+        changes = (
+            *view.changes,
+            *(change for hooks in self._features for change in hooks.plan_destroy(plan)),
+        )
         warnings = (*view.warnings, *lost_members(stored, None))
         view = view.model_copy(
             update={"changes": changes, "warnings": warnings, "declared": declared_plan(stored, None)}
@@ -282,13 +292,21 @@ class Planner:
         refuse_bypassed(here, facts.vms)
         refuse_taken_nics(here, intent, facts.vms)
         ends, uplinks = outer_wiring(candidate.topology, facts, candidate.home)
-        is_port = ends is not None and ends.device and needs_bridge(ends)
+        is_port = ends is not None and ends.device and ends.udp_ports
         underlay = (self._loop.host, ends.device) if ends is not None and is_port else None
         devices = self._loop.netlink
         refuse_loss_of_tc(here, ovs, now.read(devices.ingress_filtered), underlay)
         refuse_used_uplinks(candidate, uplinks, ovs, now.read(devices.uses), facts.moved)
-        refuse_uplink_queues(here, facts, ovs, now.read(devices.qdiscs), now.read(devices.speeds))
-        refuse_unenforced(here, facts, partial(self._most_meters, ovs, now))
+        check = HostCheck(
+            topology=here,
+            facts=facts,
+            ovs=ovs,
+            read_qdiscs=now.read(devices.qdiscs),
+            read_speeds=now.read(devices.speeds),
+            read_max_meters=partial(self._most_meters, ovs, now),
+        )
+        for hooks in self._features:
+            hooks.refuse_on_host(check)
         if not now.was_read:
             self._accepted = examined
 

@@ -9,19 +9,20 @@ from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.vifs import ENFORCEABLE, unenforced
 from vswitchctl.compiler.wiring import datapath_type
 from vswitchctl.errors import Conflict, InvalidTopology
-from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, entity_of, unqueued
+from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import claims, underlays
 from vswitchctl.model.document.placement import is_here
-from vswitchctl.model.meter import meter_id
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
+from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
 from vswitchctl.topology.graph.mtu import long_packets
+from vswitchctl.topology.sharing import shares_layout
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted
 
-FEW = 4
+MAX_LISTED = 4
 
 
 def refuse_invalid(topology: Topology, known: Stored | None) -> None:
@@ -29,6 +30,13 @@ def refuse_invalid(topology: Topology, known: Stored | None) -> None:
     errors = validate_edit(topology, None if known is None else known.declared)
     if errors:
         raise InvalidTopology(errors)
+
+
+def refuse_in_cluster(topology: Topology, stored: Stored | None, read_hosts: ReadHosts) -> None:
+    """Raise Conflict if a feature finds that the hosts cannot change to the new layout."""
+    if stored is None or not shares_layout(topology, stored.topology):
+        for hooks in load_hooks(PlanHooks).values():
+            hooks.refuse_in_cluster(topology, stored, read_hosts)
 
 
 def refuse_conflicts(
@@ -69,7 +77,7 @@ def refuse_conflicts(
             node = topology.nodes.get(entity.removeprefix("nodes/"))
             if not isinstance(node, Bridge) or node.switch in (None, place):  # else it is a device elsewhere
                 problems += _not_ours(topology, kind, name, entity, netlink, ovs)
-    problems += [f"topology '{other}' already uses {_few(names)}" for other, names in theirs.items()]
+    problems += [f"topology '{other}' already uses {join_first(names)}" for other, names in theirs.items()]
     if problems:
         remedy = "rename the nodes, or remove the devices or topologies that use the same names"
         if any(name.startswith(DEFAULT_PREFIX) for names in theirs.values() for name in names):
@@ -77,7 +85,7 @@ def refuse_conflicts(
                 ". A node with 'hosts: all' generates its bridge names from a prefix. To change those "
                 "names, set 'bridge_prefix' on that node, for example 'bridge_prefix: lab-'"
             )
-        raise Conflict(_few(problems, "; "), remedy)
+        raise Conflict(join_first(problems, "; "), remedy)
 
 
 def _not_ours(
@@ -107,44 +115,6 @@ def _not_ours(
             yield f"{entity}: a namespace named '{name}' already exists, and vswitchctl did not create it"
         else:
             yield f"{entity}: a device named '{name}' already exists, and vswitchctl did not create it"
-
-
-def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[str], int | None]) -> None:
-    """Raise Conflict where a datapath lacks the queues or meters for the file's rate limits.
-
-    most_meters: type of a datapath -> the highest id of a meter there, None where it is not known yet.
-    """
-    without = [
-        entity_of(end) for end, _ in unqueued(topology, lambda one: datapath_type(one, facts) == "system")
-    ]
-    if without:
-        raise Conflict(
-            f"{_few(without)}: this host uses the userspace datapath, but {NO_QUEUES}", WITHOUT_QUEUES
-        )
-    if not topology.limited():
-        return
-    needed = meter_id(len(topology.limited()), 0)
-    types = {datapath_type(node, facts) for node in topology.nodes.values() if isinstance(node, Bridge)}
-    for kind in sorted(types):
-        most = most_meters(kind)
-        if most is not None and most < needed:
-            message = (
-                (
-                    f"the {kind} datapath of this host has only {most} meters, but the rate limits need "
-                    "meter IDs "
-                    f"up to {needed}, so max_rate, max_pps and storm would have no effect"
-                )
-                if most
-                else f"the {kind} datapath of this host has no meters, so max_rate, max_pps and storm would "
-                "have no effect"
-            )
-            raise Conflict(
-                message,
-                (
-                    "use 'datapath: netdev', which supports meters, or use Linux 4.18 or later, or remove "
-                    "the rate limits"
-                ),
-            )
 
 
 def refuse_loss_of_tc(
@@ -191,7 +161,7 @@ def refuse_bypassed(topology: Topology, vms: VmFacts) -> None:
             if why:
                 problems.append(f"interfaces/{name}:{mac}: {why}")
     if problems:
-        raise Conflict(_few(problems, "; "), ENFORCEABLE)
+        raise Conflict(join_first(problems, "; "), ENFORCEABLE)
 
 
 def refuse_taken_nics(topology: Topology, intent: Intent, vms: VmFacts) -> None:
@@ -211,10 +181,10 @@ def refuse_taken_nics(topology: Topology, intent: Intent, vms: VmFacts) -> None:
                     )
 
 
-def _few(texts: Sequence[str], separator: str = ", ") -> str:
-    """The first of them, and how many more there are: an error is one line."""
-    more = f"{separator}and {len(texts) - FEW} more" if len(texts) > FEW else ""
-    return separator.join(texts[:FEW]) + more
+def join_first(texts: Sequence[str], separator: str = ", ") -> str:
+    """Join the first few texts and count the remaining texts, so that an error fits on one line."""
+    more = f"{separator}and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
+    return separator.join(texts[:MAX_LISTED]) + more
 
 
 def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) -> bool:

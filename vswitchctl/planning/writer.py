@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
+from vswitchctl.compiler.flow_limits import entity_errors
 from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.features.acl.checks import concerned, users
-from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.memo import Latest
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange, Stored, Unconfirmed
 from vswitchctl.model.views.entities import GenerationView
@@ -22,9 +20,9 @@ from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_node_keys, 
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.plurals import counted
-from vswitchctl.topology.checks.subject import Placed
+from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.loading.marked_data import Path, Place, entity_of, place_in
-from vswitchctl.topology.validate import validate_change
+from vswitchctl.topology.validate import validate_policy
 
 
 class PolicyWriter:
@@ -35,23 +33,21 @@ class PolicyWriter:
 
     def __init__(self, store: Database) -> None:
         self._store = store
-        self._users: dict[str, Latest[tuple[Placed, ...]]] = {}
 
     def write(self, topology: str, change: PolicyChange, *, expected_generation: int | None = None) -> Stored:
         """Raises InvalidTopology with all errors of the change, and what `write_policy` raises."""
-        users_of = self._users.setdefault(topology, Latest(users))
         if has_new_keys(change) and (known := self._store.read().get(topology)):
             require_vm_references(known.topology, known.home, self._store.hosts)
         return self._store.write_policy(
             topology,
             change,
-            lambda stored: refuse_invalid_change(stored, change, users_of(stored.topology.nodes)),
+            lambda stored: refuse_invalid_change(stored, change),
             expected_generation=expected_generation,
         )
 
 
-def refuse_invalid_change(stored: Stored, change: PolicyChange, having: tuple[Placed, ...]) -> None:
-    """Raises InvalidTopology. stored: with the change; all else in it is valid. having: its `users`."""
+def refuse_invalid_change(stored: Stored, change: PolicyChange) -> None:
+    """Raises InvalidTopology. stored: with the change; all else in it is valid."""
     topology = stored.topology
     own = change.sources
 
@@ -59,11 +55,11 @@ def refuse_invalid_change(stored: Stored, change: PolicyChange, having: tuple[Pl
         mine = entity_of(topology, path) == change.entity
         return place_in(own if mine else stored.sources, topology, path)
 
-    found = validate_change(topology, change.section, change.name, having, place)
+    subject = Subject(topology, changed_policy=frozenset({(change.section, change.name)}))
+    found = validate_policy(subject, place)
     errors = tuple(finding for finding in found if finding.severity == "error")
     if not errors:
-        names = [name for name in concerned(topology, change.section, change.name) if name in topology.acls]
-        errors = tuple(over_budget(acl_costs(topology, names), place))
+        errors = tuple(entity_errors(topology, "acls", subject.acls, place))
     if errors:
         raise InvalidTopology(errors)
 

@@ -1,4 +1,4 @@
-"""Notes about policy that has no effect: hidden rules, and unused ACLs, groups and QoS profiles.
+"""Collect the features' notes about declarations that have no effect.
 
 Only `validate` and its routes in the API compute notes. Notes are never part of `Document.findings`, because
 callers treat each of those findings as an error or a warning. The module is pure.
@@ -6,17 +6,14 @@ callers treat each of those findings as an error or a warning. The module is pur
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from itertools import chain, islice
-from typing import Final
 
-from vswitchctl.features.acl.hidden_rules import HiddenRule, RuleId, SearchLimitReached, hidden_rules
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.topology import Interface, PortGroup, Topology
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.document import MAX_FINDINGS, Document, Finding, in_order
-from vswitchctl.topology.loading.marked_data import Path, path_text, place_in, place_of_source
-
-MAX_NAMED_RULES: Final = 4
-"""A note names at most this number of the rules that hide a rule."""
+from vswitchctl.topology.loading.marked_data import path_text, place_of_source
 
 
 def policy_notes(document: Document) -> tuple[Finding, ...]:
@@ -24,9 +21,8 @@ def policy_notes(document: Document) -> tuple[Finding, ...]:
     topology, sources = document.topology, document.sources
     if topology is None or document.errors:
         return ()
-    port_groups = (group for network in topology.networks.values() for group in network.portgroups.values())
-    users: list[Interface | PortGroup] = [*topology.endpoints().values(), *port_groups]
-    all_notes = chain(_unused_notes(topology, sources, users), _hidden_notes(topology, sources, users))
+    searches = (search for hooks in load_hooks(CheckHooks).values() for search in hooks.notes)
+    all_notes = chain.from_iterable(search(topology, sources) for search in searches)
     notes = in_order(islice(all_notes, MAX_FINDINGS))
     if next(all_notes, None) is None:
         return notes
@@ -35,128 +31,18 @@ def policy_notes(document: Document) -> tuple[Finding, ...]:
     return *notes, Finding("note", place.file, place.line, "", message)
 
 
-def _note(topology: Topology, sources: Mapping[str, str], path: Path, message: str, remedy: str) -> Finding:
-    if path[0] == "qos":
-        place = place_of_source(sources.get(f"qos/{path[1]}", ""))
-    else:
-        place = place_in(sources, topology, path)
-    return Finding("note", place.file, place.line, path_text(path), message, remedy)
+def policy_users(topology: Topology) -> list[Interface | PortGroup]:
+    """Return all interfaces and port groups."""
+    port_groups = (group for network in topology.networks.values() for group in network.portgroups.values())
+    return [*topology.endpoints().values(), *port_groups]
 
 
-def _unused_notes(
-    topology: Topology, sources: Mapping[str, str], users: Sequence[Interface | PortGroup]
-) -> Iterator[Finding]:
-    used_acls = {acl for user in users for acl in user.acls}
-    used_profiles = {user.qos for user in users}
-    for section, noun, names, used in (
-        ("acls", "ACL", topology.acls, used_acls),
-        ("qos", "QoS profile", topology.qos, used_profiles),
-    ):
-        for name in names:
-            if name not in used:
-                message = f"no interface or port group in this file uses {noun} '{name}'"
-                remedy = (
-                    f"assign the {noun} to an interface or a port group with the key '{section}', or remove "
-                    f"the {noun} from the file"
-                )
-                yield _note(topology, sources, (section, name), message, remedy)
-    acls_by_group: dict[str | None, dict[str, None]] = {}
-    for acl, rules in topology.acls.items():
-        for rule in rules:
-            acls_by_group.setdefault(rule.peer.group, {})[acl] = None
-    for name in topology.groups:
-        acls = list(acls_by_group.get(name, ()))
-        if not acls:
-            message = f"no rule in this file uses group '{name}'"
-            remedy = "use the group in 'from' or 'to' of a rule, or remove the group"
-            yield _note(topology, sources, ("groups", name), message, remedy)
-        elif used_acls.isdisjoint(acls):
-            message = (
-                (
-                    f"group '{name}' appears only in ACL '{acls[0]}', and that ACL is not assigned to any "
-                    "interface"
-                )
-                if len(acls) == 1
-                else (
-                    f"group '{name}' has no effect. The group appears in {len(acls)} ACLs, but none of "
-                    "these ACLs is assigned to an interface"
-                )
-            )
-            remedy = (
-                "find an ACL that uses the group, and assign that ACL to an interface. Alternatively, "
-                "remove the group and the rules that refer to the group"
-            )
-            yield _note(topology, sources, ("groups", name), message, remedy)
-
-
-def _hidden_notes(
-    topology: Topology, sources: Mapping[str, str], users: Sequence[Interface | PortGroup]
-) -> Iterator[Finding]:
-    try:
-        for hidden in hidden_rules(topology, (user.acls for user in users)):
-            yield _note(topology, sources, ("acls", *hidden.rule), *_describe(topology, sources, hidden))
-    except SearchLimitReached as limit:
-        message = (
-            "the search for ineffective ACL rules stopped at this rule, because there are too many "
-            "overlapping rules to compare"
-        )
-        yield _note(topology, sources, ("acls", *limit.rule), message, "check the remaining rules yourself")
-
-
-def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule) -> tuple[str, str]:
-    """Return the message and the remedy of the note about a hidden rule."""
-    acl, position = hidden.rule
-    action = topology.acls[acl][position].action
-
-    def action_of(rule: RuleId) -> str:
-        return topology.acls[rule.acl][rule.position].action
-
-    def is_opposite(rule: RuleId) -> bool:
-        return (action_of(rule) == "allow") != (action == "allow")
-
-    def name_of(rule: RuleId) -> str:
-        other_acl = "" if rule.acl == acl else f" of ACL '{rule.acl}'"
-        place = place_in(sources, topology, ("acls", *rule))
-        details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
-        return f"rule {rule.position + 1}{other_acl} ({details})"
-
-    # If the list must be shortened, it keeps the rules with the opposite action.
-    named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
-    names = [name_of(rule) for rule in named]
-    if len(hidden.hidden_by) > len(named):
-        names.append(f"{len(hidden.hidden_by) - len(named)} more")
-    is_single = len(names) == 1
-    subject = names[0] if is_single else f"{', '.join(names[:-1])} and {names[-1]}"
-    is_in_own_acl = all(rule.acl == acl for rule in hidden.hidden_by)
-    if is_in_own_acl:
-        message = (
-            f"rule {position + 1} of ACL '{acl}' ({action}) has no effect, because every matching packet is "
-            f"handled first by {subject}"
-        )
-        reorder = "move the rule up, or remove the rule"
-    else:
-        message = (
-            f"rule {position + 1} of ACL '{acl}' ({action}) has no effect on any interface that uses the "
-            f"ACL. Every matching packet is handled first by {subject}"
-        )
-        reorder = "change the order of the rules or ACLs, or remove the rule"
-    opposite_count = sum(map(is_opposite, hidden.hidden_by))
-    if opposite_count:
-        conflict = _describe_conflict(action, is_total=opposite_count == len(hidden.hidden_by))
-        return f"{message}. {conflict}", reorder
-    if all(action_of(rule) == action for rule in hidden.hidden_by):
-        message = (
-            f"{message}. This rule is redundant, because the earlier rules have the same action as this rule"
-        )
-    return message, "remove the rule, or move it up"
-
-
-def _describe_conflict(action: str, *, is_total: bool) -> str:
-    """Say that earlier rules do the opposite of a hidden rule's action, for all or some of its packets."""
-    if action == "allow":
-        if is_total:
-            return "Earlier rules block all packets that this rule is meant to allow"
-        return "Earlier rules block some packets that this rule is meant to allow"
-    if is_total:
-        return "Earlier rules allow all packets that this rule is meant to block"
-    return "Earlier rules allow some packets that this rule is meant to block"
+def unused_note(sources: Mapping[str, str], section: str, name: str, noun: str) -> Finding:
+    """Return the note about an entity that no interface or port group refers to."""
+    place = place_of_source(sources.get(f"{section}/{name}", ""))
+    message = f"no interface or port group in this file uses {noun} '{name}'"
+    remedy = (
+        f"assign the {noun} to an interface or a port group with the key '{section}', or remove "
+        f"the {noun} from the file"
+    )
+    return Finding("note", place.file, place.line, path_text((section, name)), message, remedy)

@@ -4,21 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from hashlib import sha256
 from itertools import chain
 from typing import Final
 
-from vswitchctl.features.acl import checks as acls
-from vswitchctl.features.bonds import checks as bonds
-from vswitchctl.features.dhcp import checks as dhcp
-from vswitchctl.features.dhcp import checks_clients as dhcp_clients
-from vswitchctl.features.dhcp import checks_values as dhcp_values
-from vswitchctl.features.lan import checks as physical_lans
-from vswitchctl.features.libvirt_networks import checks as portgroups
-from vswitchctl.features.nat import checks as nat
-from vswitchctl.features.port_security import checks as port_security
-from vswitchctl.features.qos import checks as qos
-from vswitchctl.features.routing import checks as routers
+from vswitchctl.feature import load_hooks
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import Router, Topology, link_name, split_end
 from vswitchctl.topology.addresses.automatic import NoAddressLeft, with_chosen_addresses
@@ -35,7 +26,8 @@ from vswitchctl.topology.checks import (
     vms,
 )
 from vswitchctl.topology.checks import names as check_names
-from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
+from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
 from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
@@ -120,94 +112,67 @@ def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[s
     return sources
 
 
-Check = Callable[[Subject], Iterator[Issue]]
-
-LAYOUT_CHECKS: Final[tuple[Check, ...]] = (
-    check_names.device_names,
-    check_names.uplink_devices,
-    check_names.descriptions,
-    references.tenants_exist,
-    references.networks_exist,
-    references.tenants_match,
-    references.vlan_tags,
-    references.uplink_networks,
-    bonds.bonds,
-    physical_lans.uplinks_lead_there,
-    physical_lans.links_make_uplinks,
-    physical_lans.vlans_agree,
-    physical_lans.uplinks_share,
-    physical_lans.tags_imply_one,
-    qos.profiles,
-    references.expectations,
-    links.ends_exist,
-    links.kinds_possible,
-    vlan_interfaces.linked,
-    vlan_interfaces.no_links_of_their_own,
-    vlan_interfaces.trunks,
-    links.no_duplicates,
-    links.endpoints_linked_once,
-    links.everything_linked,
-    links.linux_bridges_match,
-    links.linux_bridge_loops,
-    links.networks_whole,
-    addresses.unique_macs,
-    addresses.interface_addresses,
-    automatic_addresses.ranges,
-    automatic_addresses.choosable,
-    automatic_addresses.clear_of_machines,
-    addresses.subnets_disjoint,
-    addresses.subnets_usable,
-    addresses.routes,
-    addresses.mtus,
-    addresses.ipv6_mtus,
-    dhcp.services,
-    dhcp.addresses_free,
-    dhcp.shared_with_machines,
-    dhcp.unserved,
-    dhcp_clients.settings_apply,
-    dhcp_clients.resolvers,
-    dhcp_clients.next_hops,
-    dhcp_clients.names_and_addresses,
-    port_security.enforceable,
-    port_security.exemptions,
-    port_security.allowed_pairs,
-    port_security.learn_limits,
-    qos.interfaces,
-    routers.gateways,
-    routers.routers,
-    routers.apart,
-    routers.routes,
-    routers.whole,
-    reserved_macs.unused,
-    nat.outer_networks,
-    nat.addresses,
-    nat.targets,
-    nat.outer_machines,
-    hosts.hosts_exist,
-    hosts.nodes_placed,
-    hosts.links_between_hosts,
-    hosts.tunnels_apart,
-    hosts.addresses,
-    remote_switches.reached,
-    remote_switches.managed,
-    remote_switches.links,
-    remote_switches.tunnels,
-    tuns.devices,
-    tuns.sources,
-    vms.nics,
-    vms.keys,
-    portgroups.names,
+BASE_CHECKS: Final = CheckHooks(
+    layout=(
+        check_names.device_names,
+        check_names.uplink_devices,
+        check_names.descriptions,
+        references.tenants_exist,
+        references.networks_exist,
+        references.tenants_match,
+        references.vlan_tags,
+        references.uplink_networks,
+        references.expectations,
+        links.ends_exist,
+        links.kinds_possible,
+        vlan_interfaces.linked,
+        vlan_interfaces.no_links_of_their_own,
+        vlan_interfaces.trunks,
+        links.no_duplicates,
+        links.endpoints_linked_once,
+        links.everything_linked,
+        links.linux_bridges_match,
+        links.linux_bridge_loops,
+        links.networks_whole,
+        addresses.unique_macs,
+        addresses.interface_addresses,
+        automatic_addresses.ranges,
+        automatic_addresses.choosable,
+        automatic_addresses.clear_of_machines,
+        addresses.subnets_disjoint,
+        addresses.subnets_usable,
+        addresses.routes,
+        addresses.mtus,
+        addresses.ipv6_mtus,
+        reserved_macs.unused,
+        hosts.hosts_exist,
+        hosts.nodes_placed,
+        hosts.links_between_hosts,
+        hosts.tunnels_apart,
+        hosts.addresses,
+        remote_switches.reached,
+        remote_switches.managed,
+        remote_switches.links,
+        remote_switches.tunnels,
+        tuns.devices,
+        tuns.sources,
+        vms.nics,
+        vms.keys,
+    ),
+    policy=(check_names.policy_descriptions,),
 )
-"""They read no group and no ACL."""
+"""The checks that belong to no feature."""
 
-POLICY_CHECKS: Final[tuple[Check, ...]] = (
-    check_names.policy_descriptions,
-    acls.groups,
-    acls.rules,
-    acls.interfaces,
-    acls.routed_peers,
-    portgroups.policy,
-)
+
+@cache
+def all_checks() -> CheckHooks:
+    """Return the base checks together with the checks of all features."""
+    all_hooks = (BASE_CHECKS, *load_hooks(CheckHooks).values())
+    return CheckHooks(
+        layout=tuple(check for hooks in all_hooks for check in hooks.layout),
+        policy=tuple(check for hooks in all_hooks for check in hooks.policy),
+        tightened=tuple(check for hooks in all_hooks for check in hooks.tightened),
+    )
 
 
 def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator[Issue]:
@@ -216,7 +181,8 @@ def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator
         topology = with_chosen_addresses(topology)
     except NoAddressLeft as error:
         yield _without_address(error)
-    yield from _found((*LAYOUT_CHECKS, dhcp_values.unservable, *POLICY_CHECKS), Subject(topology, broken))
+    checks = all_checks()
+    yield from _found((*checks.layout, *checks.tightened, *checks.policy), Subject(topology, broken))
 
 
 def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
@@ -262,8 +228,8 @@ class _Submitted:
     """As `validate`, of topologies that are sent one after another: only what changed is checked again.
 
     A plan needs the errors and then the warnings of a document, and mostly an apply of the same follows.
-    Where groups and ACLs alone differ from the last one, so do only the issues of `POLICY_CHECKS`.
-    DHCP values that dnsmasq cannot serve are only warnings here. `new_dhcp_errors` refuses new ones.
+    Where groups and ACLs alone differ from the last one, so do only the issues of the policy checks.
+    The tightened checks yield only warnings here. `new_value_errors` refuses new values.
     """
 
     def __init__(self) -> None:
@@ -293,9 +259,12 @@ class _Submitted:
             layout = _content(self._halves.layout(complete))
         known = self._of_layout
         if known[0] != layout:
-            self._of_layout = known = layout, tuple(_found((*LAYOUT_CHECKS, dhcp_values.tolerated), subject))
+            self._of_layout = known = (
+                layout,
+                tuple(_found((*all_checks().layout, _tightened_warnings), subject)),
+            )
         yield from known[1]
-        yield from _found(POLICY_CHECKS, subject)
+        yield from _found(all_checks().policy, subject)
 
 
 def _content(half: Topology) -> bytes:
@@ -304,23 +273,10 @@ def _content(half: Topology) -> bytes:
 
 validate_submitted: Final = _Submitted()
 
-_users: Final = Latest(acls.users)
 
-
-def validate_change(
-    topology: Topology,
-    section: str,
-    name: str,
-    having: Iterable[Placed],
-    place: Callable[[Path], Place],
-) -> tuple[Finding, ...]:
-    """As `validate`, of a valid topology after the change of one ACL or group, at the cost of that alone.
-
-    section: 'acls' or 'groups'. having: `check_policy.users` of its nodes.
-    """
-    subject = Subject(topology)
-    found = (*acls.changed(subject, section, name, having), *portgroups.policy(subject))
-    return in_order(_finding(issue, place(issue.path)) for issue in found)
+def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[Finding, ...]:
+    """Return the errors and warnings of the checks that read ACLs and groups."""
+    return in_order(_finding(issue, place(issue.path)) for issue in _found(all_checks().policy, subject))
 
 
 def validate_edit(
@@ -343,33 +299,42 @@ def validate_edit(
         lost = automatic_addresses.taken_over(topology, known) if known is not None else ()
         found = in_order((*found, *(_finding(issue, place(issue.path)) for issue in lost)))
     else:
-        having = _users(topology.nodes)
-        found = in_order(
-            finding
-            for section, name in changed_policy(topology, known)
-            for finding in validate_change(topology, section, name, having, place)
-        )
+        found = validate_policy(policy_subject(topology, known), place)
     return tuple(finding for finding in found if finding.severity == "error")
 
 
-def new_dhcp_errors(
+def new_value_errors(
     topology: Topology, place: Callable[[Path], Place], stored_versions: Callable[[], Iterable[Topology]]
 ) -> tuple[Finding, ...]:
-    """Return errors for the DHCP values that dnsmasq cannot serve, unless a stored version has them."""
-    errors = dhcp_values.new_errors(topology, stored_versions)
-    return in_order(_finding(issue, place(issue.path)) for issue in errors)
+    """Return the errors of the tightened checks that no stored version of the topology has."""
+    errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]
+    for stored in stored_versions() if errors else ():
+        accepted = set(_tightened_issues(Subject(stored)))
+        errors = [issue for issue in errors if issue not in accepted]
+        if not errors:
+            break
+    return in_order(_finding(issue, place(issue.path)) for issue in errors[:MAX_FINDINGS])
+
+
+def _tightened_issues(subject: Subject) -> Iterator[Issue]:
+    return chain.from_iterable(check(subject) for check in all_checks().tightened)
+
+
+def _tightened_warnings(subject: Subject) -> Iterator[Issue]:
+    return (issue._replace(severity="warning") for issue in _tightened_issues(subject))
 
 
 def _same_layout(topology: Topology, known: Topology) -> bool:
     return all(getattr(topology, name) == getattr(known, name) for name in LAYOUT)
 
 
-def changed_policy(topology: Topology, known: Topology) -> Iterator[tuple[str, str]]:
-    """(section, name) of each ACL and group that differs, or that only one of the two has."""
+def policy_subject(topology: Topology, stored: Topology) -> Subject:
+    """Return a subject that limits the checks to the ACLs and groups that differ from the stored topology."""
+    changed = set[tuple[str, str]]()
     for section in POLICY_SECTIONS:
-        some, others = getattr(topology, section), getattr(known, section)
-        names = sorted(name for name in some.keys() | others.keys() if some.get(name) != others.get(name))
-        yield from ((section, name) for name in names)
+        new, old = getattr(topology, section), getattr(stored, section)
+        changed.update((section, name) for name in new.keys() | old.keys() if new.get(name) != old.get(name))
+    return Subject(topology, changed_policy=frozenset(changed))
 
 
 def _finding(issue: Issue, at: Place) -> Finding:

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from vswitchctl.errors import Conflict
+from vswitchctl.features.qos.plan import refuse_unenforced
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.refuse import refuse_conflicts, refuse_loss_of_tc, refuse_unenforced
+from vswitchctl.planning.refuse import refuse_conflicts, refuse_loss_of_tc
 
 
 def topology(**more: Any) -> Topology:

@@ -14,7 +14,6 @@ from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document, policy
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.features.acl.checks import users
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
@@ -23,13 +22,13 @@ from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.policy_file import load_entry
 from vswitchctl.topology.sharing import POLICY_SECTIONS
-from vswitchctl.topology.validate import LAYOUT_CHECKS, validate, validate_edit, validate_submitted
+from vswitchctl.topology.validate import all_checks, validate, validate_edit, validate_submitted
 
 
 def errors_alone(topology: Topology, change: PolicyChange, **sources: str) -> list[Finding]:
     changed = Stored(change.applied(topology), 2, {}, sources)
     try:
-        refuse_invalid_change(changed, change, users(topology.nodes))
+        refuse_invalid_change(changed, change)
     except InvalidTopology as error:
         return [finding for finding in error.findings if isinstance(finding, Finding)]
     return []
@@ -90,7 +89,7 @@ def test_checks_of_the_layout_read_no_group_and_no_acl() -> None:
         layout = topology.model_copy()
         for section in POLICY_SECTIONS:
             del layout.__dict__[section]  # to read it raises AttributeError
-        for check in LAYOUT_CHECKS:
+        for check in (*all_checks().layout, *all_checks().tightened):
             assert tuple(check(Subject(layout))) == tuple(check(Subject(topology)))
 
 

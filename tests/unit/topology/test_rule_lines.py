@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.features.acl.checks import users
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.operations import operations
 from vswitchctl.intent.rows import sources_of, to_part
@@ -169,7 +168,7 @@ def test_a_finding_about_a_rule_of_an_acl_that_is_put_in_place_has_its_line() ->
     change = PolicyChange("acls", "web", (rules.acls["web"][1], missing), "new.yaml:1", (2, 7))
     changed = Stored(change.applied(known.topology), 2, known.tags, known.sources)
     with pytest.raises(InvalidTopology) as refused:
-        refuse_invalid_change(changed, change, users(known.topology.nodes))
+        refuse_invalid_change(changed, change)
     (finding,) = refused.value.findings
     assert (finding.file, finding.line) == ("new.yaml", 7)  # type: ignore[attr-defined]
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from ipaddress import ip_network
 from typing import Final
 
+from vswitchctl.features.acl.checks_notes import hidden_rule_notes, unused_policy_notes
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import MAX_ACLS, MAX_RULES, Peer, Rule
 from vswitchctl.model.topology import (
@@ -13,10 +15,10 @@ from vswitchctl.model.topology import (
     Interface,
     Namespace,
     Node,
-    Topology,
     Vm,
     split_end,
 )
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject, placed_interfaces
 from vswitchctl.topology.checks.vm_references import (
     portgroup_issues,
@@ -27,6 +29,8 @@ from vswitchctl.topology.checks.vm_references import (
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members, tenant_of
 
+MAX_CACHED_TOPOLOGIES = 64
+
 PORTLESS = ("sctp", 132)
 """SCTP: conntrack of the userspace datapath tracks its addresses and not its ports."""
 
@@ -36,7 +40,7 @@ IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
 
 def groups(subject: Subject) -> Iterator[Issue]:
     """Members exist and are of one tenant; an empty group would match nothing."""
-    for name, group in subject.topology.groups.items():
+    for name, group in subject.groups.items():
         yield from _group(subject, group, ("groups", name))
 
 
@@ -70,7 +74,7 @@ def _endpoint(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
 
 def rules(subject: Subject) -> Iterator[Issue]:
     """Every rule names what exists, and can match something."""
-    for name, acl in subject.topology.acls.items():
+    for name, acl in subject.acls.items():
         yield from _acl(subject, acl, ("acls", name))
 
 
@@ -133,6 +137,9 @@ def _rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
 
 def interfaces(subject: Subject) -> Iterator[Issue]:
     """An interface with ACLs is on Open vSwitch, and its ACLs are of its own tenant and in order."""
+    if subject.changed_policy is not None:
+        yield from _users_of_changed_acls(subject, subject.changed_policy)
+        return
     nodes, first = subject.topology.nodes, Subject(subject.topology, subject.broken)
     wrong = {
         _alike(placed.node, placed.interface)
@@ -178,40 +185,22 @@ def interface_acls(subject: Subject, placed: Placed, path: Path) -> Iterator[Iss
     yield from _stateless_first(subject, placed, path)
 
 
-def users(nodes: Mapping[str, Node]) -> tuple[Placed, ...]:
-    """Interfaces that represent all with ACLs: the first one for each tenant and list of ACLs."""
-    found: dict[tuple[str, tuple[str, ...]], Placed] = {}
-    for placed in placed_interfaces(
-        nodes, lambda node, one: bool(one.acls) and (node.tenant, one.acls) not in found
-    ):
-        found[placed.node.tenant, placed.interface.acls] = placed
-    return tuple(found.values())
+@lru_cache(maxsize=MAX_CACHED_TOPOLOGIES)
+def _interface_cache(topology_name: str) -> Latest[tuple[Placed, ...]]:
+    """Return a separate cache for each topology, so that a policy change does not read all nodes."""
+    return Latest(_with_different_acls)
 
 
-def concerned(topology: Topology, section: str, name: str) -> tuple[str, ...]:
-    """The ACLs that a change of one ACL or group affects: itself, or those that name the group."""
-    if section == "acls":
-        return (name,)
-    return tuple(
-        acl for acl, rules in topology.acls.items() if any(rule.peer.group == name for rule in rules)
-    )
-
-
-def changed(subject: Subject, section: str, name: str, having: Iterable[Placed]) -> Iterator[Issue]:
-    """Issues that the change of one ACL or group can have caused in a valid topology, and no others.
-
-    having: `users` of the topology's nodes, which reads each of them and holds as long as they are unchanged.
-    """
-    topology = subject.topology
-    acls = set(concerned(topology, section, name))
-    if section == "groups" and name in topology.groups:
-        yield from _group(subject, topology.groups[name], ("groups", name))
-    for acl in sorted(acls):
-        if acl in topology.acls:
-            yield from _acl(subject, topology.acls[acl], ("acls", acl))
-    for placed in having:
-        if not acls.isdisjoint(placed.interface.acls):
-            yield from interface_acls(subject, placed, (*placed.path, "acls"))
+def _users_of_changed_acls(subject: Subject, changed: Iterable[tuple[str, str]]) -> Iterator[Issue]:
+    """Check one interface for each combination of tenant, router and ACLs that a policy change affects."""
+    affected = {*subject.acls, *(name for section, name in changed if section == "acls")}
+    users: dict[tuple[object, ...], Placed] = {}
+    for placed in _interface_cache(subject.topology.name)(subject.topology.nodes):
+        if not affected.isdisjoint(placed.interface.acls):
+            router = subject.routers.get(placed.interface.network)
+            users.setdefault((placed.node.tenant, router, placed.interface.acls), placed)
+    for placed in users.values():
+        yield from interface_acls(subject, placed, (*placed.path, "acls"))
 
 
 def _foreign(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
@@ -268,11 +257,16 @@ def _stateless_first(subject: Subject, placed: Placed, path: Path) -> Iterator[I
 def routed_peers(subject: Subject) -> Iterator[Issue]:
     """Peers without addresses are matched by their MAC, which no routed packet carries."""
     routers = subject.routers
-    for name, acl in subject.topology.acls.items() if routers else ():
+    valid_peers = set[Peer]()  # Many rules may name the same large group.
+    for name, acl in subject.acls.items() if routers else ():
         for number, rule in enumerate(acl):
+            if rule.peer in valid_peers:
+                continue
+            valid_peers.add(rule.peer)
             for end in peer_ends(subject.topology, rule.peer):
                 interface = subject.topology.interface(end)
                 if interface is not None and not interface.ip and interface.network in routers:
+                    valid_peers.discard(rule.peer)
                     message = (
                         f"the rule cannot match routed packets of endpoint '{end}', because the endpoint "
                         "has no declared IP address. The rule can match only the endpoint's MAC address, "
@@ -293,3 +287,8 @@ def _behind_linux_bridges(subject: Subject) -> Iterator[Issue]:
                 f"endpoint '{end}' is linked to Linux bridge '{linux}', which cannot enforce ACLs",
                 "link the endpoint to an Open vSwitch bridge",
             )
+
+
+HOOKS = CheckHooks(
+    policy=(groups, rules, interfaces, routed_peers), notes=(unused_policy_notes, hidden_rule_notes)
+)

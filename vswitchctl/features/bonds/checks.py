@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.topology import Bond, Bridge, Lan, Uplink
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 
 
@@ -41,3 +42,6 @@ def bonds(subject: Subject) -> Iterator[Issue]:
                     "for example 'interface: bond0'"
                 )
                 yield Issue(("nodes", end, "interface"), message, remedy)
+
+
+HOOKS = CheckHooks(layout=(bonds,))

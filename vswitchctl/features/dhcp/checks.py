@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_interface, ip_network
 
+from vswitchctl.features.dhcp import checks_clients, checks_values
 from vswitchctl.model.topology import Uplink
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.routing import AnyAddress, router_of
@@ -117,3 +119,18 @@ def unserved(subject: Subject) -> Iterator[Issue]:
                 "set 'ip' to an address, or write 'ip: auto' to assign an address automatically",
                 "warning",
             )
+
+
+HOOKS = CheckHooks(
+    layout=(
+        services,
+        addresses_free,
+        shared_with_machines,
+        unserved,
+        checks_clients.settings_apply,
+        checks_clients.resolvers,
+        checks_clients.next_hops,
+        checks_clients.names_and_addresses,
+    ),
+    tightened=(checks_values.unservable,),
+)

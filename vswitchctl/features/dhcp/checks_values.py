@@ -6,7 +6,7 @@ but only warnings in a stored topology, so that rollbacks and unrelated changes 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from vswitchctl.features.dhcp import option_encoding as option
@@ -17,7 +17,6 @@ from vswitchctl.model.document.lease_time import lease_seconds, parse_seconds
 from vswitchctl.model.topology import Network, Topology
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.document import MAX_FINDINGS
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.dhcp import (
     MAX_LABEL_LENGTH,
@@ -72,25 +71,9 @@ def unservable(subject: Subject) -> Iterator[Issue]:
                 reported.add((name, issue.message))
 
 
-def tolerated(subject: Subject) -> Iterator[Issue]:
-    """Yield the issues of `unservable` as warnings."""
-    return (issue._replace(severity="warning") for issue in unservable(subject))
-
-
 def value_errors(topology: Topology) -> Iterator[Issue]:
     """Yield the errors of `unservable`."""
     return (issue for issue in unservable(Subject(topology)) if issue.severity == "error")
-
-
-def new_errors(topology: Topology, stored_versions: Callable[[], Iterable[Topology]]) -> list[Issue]:
-    """Return the errors of `unservable` that no stored version of the topology has."""
-    errors = list(value_errors(topology))
-    for stored in stored_versions() if errors else ():
-        accepted = set(value_errors(stored))
-        errors = [issue for issue in errors if issue not in accepted]
-        if not errors:
-            break
-    return errors[:MAX_FINDINGS]
 
 
 def _check_subnets(topology: Topology, name: str) -> Iterator[Issue]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.drivers.dnsmasq.instance import find_dnsmasq
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.resources import DesiredState
+from vswitchctl.planning.feature_hooks import PlanHooks
 
 
 def service_warnings(topology: str, desired: DesiredState) -> Iterator[str]:
@@ -18,3 +19,6 @@ def service_warnings(topology: str, desired: DesiredState) -> Iterator[str]:
         except UserError as error:
             names = ", ".join(sorted(owner.entity for owner in owners))
             yield f"{names}: {error}"
+
+
+HOOKS = PlanHooks(host_warnings=lambda plan: service_warnings(plan.stored.topology.name, plan.desired))

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.model.topology import SEPARATE, Bridge, Lan, Node, Uplink
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.loading.marked_data import shown
@@ -148,3 +149,8 @@ def _perhaps_same(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[st
         return next(iter(others), None)
     unnamed = (name for name in others if isinstance(node := nodes[name], Uplink) and node.lan is None)
     return None if uplink.lan == SEPARATE else next(unnamed, None)
+
+
+HOOKS = CheckHooks(
+    layout=(uplinks_lead_there, links_make_uplinks, vlans_agree, uplinks_share, tags_imply_one)
+)

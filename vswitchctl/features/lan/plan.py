@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 
 from vswitchctl.errors import Conflict
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import SEPARATE, Overlay, Topology, Uplink
+from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
 from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph.paths import wires
-from vswitchctl.topology.sharing import shares_layout
 
 FIRST_WITH_LANS = (0, 2, 0)
-"""The first release that all have in which hosts share a LAN: 0.1.0 was the name of earlier ones, too. It is
-also the first one with address translation (NAT)."""
+"""The first release in which hosts can always share a LAN. Only some builds of 0.1.0 could do so."""
 
 _RELEASE = ".".join(map(str, FIRST_WITH_LANS))
 
@@ -37,26 +35,11 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[st
             )
 
 
-def refuse_older_hosts(
-    topology: Topology, known: Stored | None, hosts: Callable[[], Mapping[str, StoredHost]]
-) -> None:
-    """Raise Conflict where a host may take the LAN that it shares for its own, beside tunnels to the others.
+def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: ReadHosts) -> None:
+    """Raise Conflict if a host that is too old to share a LAN would get both a shared LAN and tunnels.
 
-    It would send broadcasts both ways, and back again. Also where it cannot translate addresses (NAT). known:
-    what is stored; what was so before is no reason to refuse.
+    Such a host would send broadcasts over both paths and create a loop. `known` is the stored topology.
     """
-    if known is not None and shares_layout(topology, known.topology):
-        return
-    if _translates(topology) and not (known is not None and _translates(known.topology)):
-        older = hosts_before(FIRST_WITH_LANS, topology.hosts, hosts())
-        if older:
-            raise Conflict(
-                (
-                    "these hosts run an older vswitchctl release without NAT, so their VMs could not reach "
-                    f"the outside network: {', '.join(older)}"
-                ),
-                f"upgrade these hosts to vswitchctl {_RELEASE} or later",
-            )
     sharing = _sharing_beside_tunnels(topology)
     if not sharing or (known is not None and sharing <= _sharing_beside_tunnels(known.topology)):
         return
@@ -70,10 +53,6 @@ def refuse_older_hosts(
             ),
             f"upgrade these hosts to vswitchctl {_RELEASE} or later, or remove the overlay",
         )
-
-
-def _translates(topology: Topology) -> bool:
-    return any(router.outside is not None for router in topology.routers.values())
 
 
 def _sharing_beside_tunnels(topology: Topology) -> frozenset[str]:
@@ -95,3 +74,6 @@ def _sharing_beside_tunnels(topology: Topology) -> frozenset[str]:
             if len(hosts & tunnelled) > 1:
                 found |= hosts & tunnelled
     return frozenset(found)
+
+
+HOOKS = PlanHooks(refuse_in_cluster=refuse_hosts_without_lans, change_warnings=shared_lan_warnings)

@@ -8,6 +8,7 @@ from vswitchctl.features.acl.checks import interface_acls
 from vswitchctl.features.qos.checks import interface_profile
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Interface, Vm
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 
 
@@ -47,3 +48,6 @@ def policy(subject: Subject) -> Iterator[Issue]:
             if group.acls:
                 yield from interface_acls(subject, member, (*member.path, "acls"))
             yield from interface_profile(subject, member, None)
+
+
+HOOKS = CheckHooks(layout=(names,), policy=(policy,))

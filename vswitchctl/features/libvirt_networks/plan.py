@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
-from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.members import OwnNetwork
-from vswitchctl.model.state.resources import DesiredState
-from vswitchctl.model.views.plan import ChangeView, PlanView
+from vswitchctl.model.views.plan import ChangeView
+from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 KIND = "libvirt-network"
 
 
-def with_networks(
-    view: PlanView, candidate: Stored, desired: DesiredState, host: str, domains: ObservedDomains
-) -> PlanView:
-    """Add the new and changed libvirt networks to a plan, and warn of each that libvirt cannot have."""
+def plan_networks(plan: HostPlan) -> ResourcePlan:
+    """Return the new and changed libvirt networks, and a warning for each network that libvirt refuses."""
+    candidate, desired, host, domains = plan
     defined = {network.uuid: network for network in domains.networks}
     networks, warnings = own_networks(host, candidate), list[str]()
     added = tuple(
@@ -32,9 +30,7 @@ def with_networks(
     for owner in networks:
         if owner in desired.remarks:
             warnings.append(f"{owner.entity}: {desired.remarks[owner].reason}")
-    return view.model_copy(
-        update={"changes": (*view.changes, *added), "warnings": (*view.warnings, *warnings)}
-    )
+    return ResourcePlan(added, warnings)
 
 
 def _describe_change(defined: LibvirtNetwork | None, wanted: OwnNetwork) -> str:
@@ -50,8 +46,9 @@ def _describe_change(defined: LibvirtNetwork | None, wanted: OwnNetwork) -> str:
     return ", ".join(f"{key} {old} -> {new}" for key, (old, new) in settings.items() if old != new)
 
 
-def without_networks(stored: Stored, domains: ObservedDomains, host: str) -> Iterator[ChangeView]:
-    """The networks that a destroy removes from libvirt."""
+def removed_networks(plan: HostPlan) -> Iterator[ChangeView]:
+    """Yield the networks that a destroy removes from libvirt."""
+    stored, _, host, domains = plan
     there = {network.uuid for network in domains.networks}
     for owner, network in own_networks(host, stored).items():
         if network.uuid in there:
@@ -59,3 +56,6 @@ def without_networks(stored: Stored, domains: ObservedDomains, host: str) -> Ite
                 action="remove", kind=KIND, name=network.name, entity=owner.entity,
                 reason="no longer declared", source=stored.source(owner.entity),
             )  # fmt: skip
+
+
+HOOKS = PlanHooks(plan_apply=plan_networks, plan_destroy=removed_networks)

@@ -1,31 +1,23 @@
-"""Checks of address translation (NAT): outer networks, their addresses, floating ones and port forwards."""
+"""Check the outside networks and the outside addresses of routers with NAT."""
 
 from __future__ import annotations
 
-from bisect import bisect_right, insort
-from collections import defaultdict
 from collections.abc import Iterator
-from ipaddress import IPv4Address, ip_address, ip_network
-from operator import itemgetter
+from ipaddress import IPv4Address, ip_network
 
-from vswitchctl.model.document.nat import Forward, Range
+from vswitchctl.features.nat.checks_targets import targets
+from vswitchctl.model.document.nat import Range
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Network, Router, split_end
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.checks.vm_references import reference_issues, stray_port, unknown_endpoint
-from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.nat import (
-    forward_address,
-    inner_address,
-    inner_ends,
     outer_ranges,
     sharing_routers,
-    split_port,
 )
 from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
-from vswitchctl.topology.queries.vm_references import VmName, parse_reference
 
 IPV6_STAYS = (
     "choose an IPv6 next hop in one of the router's 'networks', because NAT translates only IPv4 addresses"
@@ -282,181 +274,4 @@ def outer_machines(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def targets(subject: Subject) -> Iterator[Issue]:
-    """What an outer address leads to is one interface with an IPv4 address, in a network of the router."""
-    for name, router in subject.topology.routers.items():
-        if router.outside is None:
-            continue
-        holders: dict[str, str] = {}
-        for address, text in router.floating.items():
-            path: Path = ("routers", name, "floating", address)
-            yield from _target(subject, router, text, path)
-            if reference := parse_reference(text):
-                yield from stray_port(reference, path)
-            for end in inner_ends(subject.topology, router, text)[:1]:
-                if end in holders:
-                    message = f"endpoint '{end}' already has the floating IP {holders[end]}"
-                    yield Issue(
-                        path,
-                        message,
-                        (
-                            "replace the second floating IP with port forwards (key 'forwards'), "
-                            "because an interface can have only one floating IP"
-                        ),
-                    )
-                holders.setdefault(end, address)
-        yield from _repeated_references(subject, name, router)
-        yield from _forwards(subject, name, router)
-
-
-def _repeated_references(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
-    """Report two floating IPs that may lead to the same NIC of a VM that joins by name."""
-    earlier = defaultdict[tuple[str, str], dict[str, str]](dict)
-    for address, text in router.floating.items():
-        reference = parse_reference(text)
-        if reference is None or inner_ends(subject.topology, router, text):
-            continue
-        by_mac = earlier[reference.network, reference.domain_name]
-        other = (
-            by_mac.get(reference.mac) or by_mac.get("")
-            if reference.mac
-            else next(iter(by_mac.values()), None)
-        )
-        if other is not None:
-            message = f"VM {shown(text)} already has the floating IP {other}"
-            remedy = (
-                "replace the second floating IP with port forwards (key 'forwards'). A VM with several "
-                "NICs can have one floating IP per NIC. In that case, write the target of each floating IP "
-                "as NETWORK/DOMAIN:MAC"
-            )
-            yield Issue(("routers", name, "floating", address), message, remedy)
-        by_mac.setdefault(reference.mac, address)
-
-
-def _joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
-    """Check that a VM which joins the reference's network gets an IPv4 address behind the router."""
-    yield from reference_issues(subject, reference, path)
-    name, network = reference.network, subject.network(reference.network)
-    if network is None:
-        return
-    if name not in router.networks:
-        message = f"the VM is in network '{name}', which is not one of this router's networks"
-        yield Issue(
-            path, message, f"choose a target in one of the router's networks: {list_some(router.networks)}"
-        )
-    elif all(":" in subnet for subnet in network.subnets):
-        message = f"NAT needs an IPv4 address for the VM, but network '{name}' has no IPv4 subnet"
-        yield Issue(path, message, "add an IPv4 subnet to the network's 'subnets'")
-
-
-def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
-    topology = subject.topology
-    ends = inner_ends(topology, router, text)
-    if not ends and (reference := parse_reference(text)):
-        yield from _joining_target(subject, router, reference, path)
-    elif not ends:
-        node, _, interface_name = text.partition(":")
-        if subject.is_broken("nodes", node):
-            return
-        if node in topology.nodes and not interface_name:
-            message = f"node '{node}' has no interface in the networks of this router"
-            yield Issue(
-                path,
-                message,
-                f"choose a target in one of the router's networks: {list_some(router.networks)}",
-            )
-            return
-        if (end := _endpoint_with_address(subject, router, text)) is not None:
-            yield Issue(
-                path,
-                f"the target must be an endpoint name, but {text} is an IP address",
-                f"write the name of the endpoint: '{end}'",
-            )
-            return
-        yield unknown_endpoint(subject, text, path, router.networks)
-    elif len(ends) > 1:
-        message = (
-            f"target '{text}' is ambiguous, because it has {len(ends)} interfaces in the networks of this "
-            "router"
-        )
-        yield Issue(path, message, f"specify one of these interfaces: {' or '.join(ends)}")
-    elif (interface := topology.interface(ends[0])) is not None:
-        if interface.network not in router.networks:
-            message = (
-                f"endpoint '{ends[0]}' is in network '{interface.network}', which is not one of this "
-                "router's networks"
-            )
-            yield Issue(
-                path,
-                message,
-                f"choose a target in one of the router's networks: {list_some(router.networks)}",
-            )
-        elif inner_address(topology, ends[0]) is None:
-            message = f"endpoint '{ends[0]}' has no IPv4 address for NAT to translate to"
-            yield Issue(path, message, "add an IPv4 address to the endpoint's 'ip' key")
-
-
-def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str | None:
-    """Return the endpoint in the router's networks that has this address, if the text is an address."""
-    try:
-        address = ip_address(text)
-    except ValueError:
-        return None
-    return next(filter(None, (subject.addresses.get((name, address)) for name in router.networks)), None)
-
-
-def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
-    """Port forwards have an address that is not a floating one, and ports of their own."""
-    taken: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
-    valid_targets = set[str]()
-    for number, forward in enumerate(router.forwards):
-        path: Path = ("routers", name, "forwards", number)
-        address = forward_address(router, forward)
-        if address is None:
-            yield Issue(
-                (*path, "port"),
-                "the port forward has no outside address",
-                "add 'address' to the port forward, or add 'nat' to the router",
-            )
-            continue
-        first, last = forward.ports
-        others = taken.setdefault((address, forward.protocol), [])
-        # The ranges in `others` are sorted and disjoint, so it is enough to check the last range that starts
-        # at or before `last`.
-        position = bisect_right(others, last, key=itemgetter(0))
-        clash = others[position - 1] if position else None
-        if clash is not None and first <= clash[1]:
-            message = (
-                f"port {forward.port} of address {IPv4Address(address)} is already forwarded by entry "
-                f"{clash[2] + 1} of 'forwards'"
-            )
-            yield Issue((*path, "port"), message, "choose another port, address or protocol")
-        else:
-            insort(others, (first, last, number))
-        yield from _receivers(subject, router, forward, path, valid_targets)
-
-
-def _receivers(
-    subject: Subject, router: Router, forward: Forward, path: Path, valid_targets: set[str]
-) -> Iterator[Issue]:
-    """Check the targets of a port forward. `valid_targets` collects the endpoints that passed the check."""
-    first, last = forward.ports
-    for at, text in enumerate(forward.to):
-        if text in valid_targets:
-            continue
-        where: Path = (*path, "to", *([at] if len(forward.to) > 1 else []))
-        end, port = split_port(subject.topology, text)
-        if end not in valid_targets:
-            issues = list(_target(subject, router, end, where))
-            yield from issues
-            if not issues:
-                valid_targets.add(end)
-        if port > 65535:
-            yield Issue(where, f"{port} is not a valid port number", "use a port number from 1 to 65535")
-        elif port and first != last:
-            message = f"a range of ports cannot be forwarded to the single port {port}"
-            yield Issue(
-                where,
-                message,
-                f"write the target as '{end}' without a port, so that each packet keeps its destination port",
-            )
+HOOKS = CheckHooks(layout=(outer_networks, addresses, targets, outer_machines))

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from vswitchctl.model.topology import LEARN_LIMIT, AllowedPair, PortGroup
 from vswitchctl.topology.checks.addresses import bond_hint
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.loading.marked_data import Path
 
@@ -121,3 +122,6 @@ def _pair(subject: Subject, placed: Placed, pair: AllowedPair, path: Path) -> It
             "security checks only its MAC address and accepts any source IP address"
         )
         yield Issue((*path, "ip"), message, "add 'ip' to the interface", "warning")
+
+
+HOOKS = CheckHooks(layout=(enforceable, exemptions, allowed_pairs, learn_limits))

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from vswitchctl.features.qos.checks_guaranteed_rates import guarantees, may_be_kernel
 from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, unqueued
 from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
 from vswitchctl.model.document.vlan_interfaces import tag_of
-from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Vm, split_end
+from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Topology, Vm, split_end
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path
+from vswitchctl.topology.notes import policy_users, unused_note
 
 INSTEAD = "remove 'mechanism', so that meters enforce max_rate and max_pps in both directions"
 REFUSED = {
@@ -117,7 +120,6 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
                     "are on Open vSwitch bridges"
                 ),
             )
-    yield from guarantees(subject)
 
 
 def interface_profile(subject: Subject, placed: Placed, hidden_by: str | None) -> Iterator[Issue]:
@@ -184,3 +186,14 @@ def _hidden(subject: Subject) -> dict[str, str]:
         if isinstance(subject.topology.nodes.get(split_end(other)[0]), LinuxBridge)
         and subject.topology.interface(end) is not None
     }
+
+
+def unused_profile_notes(topology: Topology, sources: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield a note for each QoS profile that applies to no interface."""
+    used_profiles = {user.qos for user in policy_users(topology)}
+    for name in topology.qos:
+        if name not in used_profiles:
+            yield unused_note(sources, "qos", name, "QoS profile")
+
+
+HOOKS = CheckHooks(layout=(profiles, interfaces, guarantees), notes=(unused_profile_notes,))

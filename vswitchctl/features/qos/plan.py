@@ -1,4 +1,4 @@
-"""Refuse queues of uplinks that would replace the host's own qdisc, or guarantee more than the link speed."""
+"""Refuse queues and rate limits that the devices or the datapath of this host cannot provide."""
 
 from __future__ import annotations
 
@@ -6,10 +6,22 @@ from collections.abc import Callable, Collection, Mapping
 
 from vswitchctl.compiler.wiring import datapath_type
 from vswitchctl.errors import Conflict
-from vswitchctl.features.qos.guaranteed_rates import QueuedPort, attachments, may_have_queues, queued_ports
+from vswitchctl.features.qos.guaranteed_rates import (
+    NO_QUEUES,
+    WITHOUT_QUEUES,
+    QueuedPort,
+    attachments,
+    entity_of,
+    may_have_queues,
+    queued_ports,
+    unqueued,
+)
+from vswitchctl.model.meter import meter_id
 from vswitchctl.model.state.queue import rate_text
 from vswitchctl.model.state.resources import Facts, ObservedOvs
-from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.model.topology import Bridge, Topology, Uplink
+from vswitchctl.planning.feature_hooks import HostCheck, PlanHooks
+from vswitchctl.planning.refuse import join_first
 
 
 def refuse_uplink_queues(
@@ -71,3 +83,50 @@ def _refuse_too_much(device: str, port: QueuedPort, speed: int) -> None:
             )
         )
         raise Conflict(message, "lower the rates, or connect the device to a faster port")
+
+
+def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[str], int | None]) -> None:
+    """Raise Conflict where a datapath lacks the queues or meters for the file's rate limits.
+
+    most_meters: type of a datapath -> the highest id of a meter there, None where it is not known yet.
+    """
+    without = [
+        entity_of(end) for end, _ in unqueued(topology, lambda one: datapath_type(one, facts) == "system")
+    ]
+    if without:
+        raise Conflict(
+            f"{join_first(without)}: this host uses the userspace datapath, but {NO_QUEUES}", WITHOUT_QUEUES
+        )
+    if not topology.limited():
+        return
+    needed = meter_id(len(topology.limited()), 0)
+    types = {datapath_type(node, facts) for node in topology.nodes.values() if isinstance(node, Bridge)}
+    for kind in sorted(types):
+        most = most_meters(kind)
+        if most is not None and most < needed:
+            message = (
+                (
+                    f"the {kind} datapath of this host has only {most} meters, but the rate limits need "
+                    "meter IDs "
+                    f"up to {needed}, so max_rate, max_pps and storm would have no effect"
+                )
+                if most
+                else f"the {kind} datapath of this host has no meters, so max_rate, max_pps and storm would "
+                "have no effect"
+            )
+            raise Conflict(
+                message,
+                (
+                    "use 'datapath: netdev', which supports meters, or use Linux 4.18 or later, or remove "
+                    "the rate limits"
+                ),
+            )
+
+
+def refuse_on_host(host: HostCheck) -> None:
+    """Raise Conflict if this host cannot provide the queues and meters that the topology needs."""
+    refuse_uplink_queues(host.topology, host.facts, host.ovs, host.read_qdiscs, host.read_speeds)
+    refuse_unenforced(host.topology, host.facts, host.read_max_meters)
+
+
+HOOKS = PlanHooks(refuse_on_host=refuse_on_host)

@@ -7,6 +7,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 from vswitchctl.model.topology import Bridge, Network, Router, RouterRoute
 from vswitchctl.topology.addresses.subnet_index import index_subnets
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.graph.paths import joins_by_linux_bridges
 from vswitchctl.topology.loading.marked_data import Path
@@ -351,3 +352,6 @@ def _carried(subject: Subject, network: str, entries: Sequence[str], path: Path)
         bridges = [name for name, node in topology.nodes.items() if isinstance(node, Bridge)]
         remedy = f"link the network's Open vSwitch bridges directly to each other ({list_some(bridges)})"
         yield Issue(path, message, remedy)
+
+
+HOOKS = CheckHooks(layout=(gateways, routers, apart, routes, whole))

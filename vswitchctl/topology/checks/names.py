@@ -132,14 +132,13 @@ def descriptions(subject: Subject) -> Iterator[Issue]:
 
 
 def policy_descriptions(subject: Subject) -> Iterator[Issue]:
-    """The same in groups and rules of ACLs."""
-    topology = subject.topology
+    """Check that the descriptions of groups and ACL rules contain no control characters."""
     described: list[tuple[Path, str]] = [
-        (("groups", name), group.description) for name, group in topology.groups.items()
+        (("groups", name), group.description) for name, group in subject.groups.items()
     ]
     described += [
         (("acls", name, number), rule.description)
-        for name, rules in topology.acls.items()
+        for name, rules in subject.acls.items()
         for number, rule in enumerate(rules)
     ]
     yield from _unprintable(described)

@@ -9,9 +9,11 @@ from functools import cached_property
 from ipaddress import ip_interface
 from typing import NamedTuple
 
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (
     EndpointNode,
+    Group,
     Interface,
     Link,
     LinuxBridge,
@@ -96,10 +98,16 @@ def has_vlans(node: Namespace | Vm, interface: str) -> bool:
 
 @dataclass
 class Subject:
-    """A topology under check. broken: entities left out as malformed, so never called unknown."""
+    """The topology that the checks examine, with indexes that the checks share.
+
+    `broken` contains the entities that were left out of the topology. They are never reported as unknown.
+    `changed_policy` is set if only ACLs and groups of a valid topology have changed. It contains the section
+    and the name of each added, changed or removed entity.
+    """
 
     topology: Topology
     broken: frozenset[str] = frozenset()
+    changed_policy: frozenset[tuple[str, str]] | None = None
     _guesses: int = field(default=0, init=False)
 
     def is_broken(self, section: str, name: str) -> bool:
@@ -126,6 +134,30 @@ class Subject:
 
     def network(self, name: str) -> Network | None:
         return self.topology.networks.get(name)
+
+    @cached_property
+    def groups(self) -> Mapping[str, Group]:
+        """Return the groups that need a check. After a policy change, these are the changed groups."""
+        groups, changed = self.topology.groups, self.changed_policy
+        if changed is None:
+            return groups
+        return {name: group for name, group in groups.items() if ("groups", name) in changed}
+
+    @cached_property
+    def acls(self) -> Mapping[str, tuple[Rule, ...]]:
+        """Return the ACLs that need a check.
+
+        After a policy change, these are the changed ACLs and the ACLs that refer to a changed group.
+        """
+        if self.changed_policy is None:
+            return self.topology.acls
+        groups = {name for section, name in self.changed_policy if section == "groups"}
+        return {
+            name: rules
+            for name, rules in self.topology.acls.items()
+            if ("acls", name) in self.changed_policy
+            or (groups and any(rule.peer.group in groups for rule in rules))
+        }
 
     @cached_property
     def interfaces(self) -> tuple[Placed, ...]:

@@ -6,11 +6,12 @@ import pytest
 
 from tests.support.samples.shared_lan import site
 from vswitchctl.errors import Conflict
-from vswitchctl.features.lan.plan import refuse_older_hosts, shared_lan_warnings
+from vswitchctl.features.lan.plan import shared_lan_warnings
 from vswitchctl.intent.history import difference, document_of, form_of, patched
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
+from vswitchctl.planning.refuse import refuse_in_cluster
 from vswitchctl.topology import (
     dump_graphml,
     dump_json,
@@ -152,20 +153,20 @@ def test_a_lan_beside_tunnels_and_nat_need_new_releases_on_their_hosts() -> None
         return {name: StoredHost(name, version) for name, version in versions.items()}
 
     with pytest.raises(Conflict, match=r"too old on these hosts: hv2\. .* would create a loop"):
-        refuse_older_hosts(joined, None, hosts)
+        refuse_in_cluster(joined, None, hosts)
     with pytest.raises(Conflict):
-        refuse_older_hosts(joined, Stored(site(), 1, {}), hosts)
+        refuse_in_cluster(joined, Stored(site(), 1, {}), hosts)
     for harmless in (site(), with_tunnels(site(lan="separate"))):
-        refuse_older_hosts(harmless, None, hosts)
-    refuse_older_hosts(joined, Stored(joined, 1, {}), hosts)
+        refuse_in_cluster(harmless, None, hosts)
+    refuse_in_cluster(joined, Stored(joined, 1, {}), hosts)
     edge = Router(tenant="red", networks=("web",), outside="wan", nat="198.51.100.10")
     translating = site().model_copy(update={"routers": {"edge": edge}})
     with pytest.raises(Conflict, match="release without NAT"):
-        refuse_older_hosts(translating, Stored(site(), 1, {}), hosts)
-    refuse_older_hosts(translating, Stored(translating, 1, {}), hosts)
+        refuse_in_cluster(translating, Stored(site(), 1, {}), hosts)
+    refuse_in_cluster(translating, Stored(translating, 1, {}), hosts)
     versions["hv2"] = "0.10.0"
-    refuse_older_hosts(joined, None, hosts)
-    refuse_older_hosts(translating, None, hosts)
+    refuse_in_cluster(joined, None, hosts)
+    refuse_in_cluster(translating, None, hosts)
 
 
 def test_uplinks_that_only_tags_join_are_named_where_tunnels_would_do() -> None:

@@ -11,7 +11,7 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
 from vswitchctl.errors import Conflict
-from vswitchctl.features.qos.plan import refuse_uplink_queues
+from vswitchctl.features.qos.plan import refuse_unenforced, refuse_uplink_queues
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.queue import QueuesSpec, rate_text
@@ -31,7 +31,6 @@ from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.pipeline.meters import meter_text
 from vswitchctl.planning.plan import Planner
-from vswitchctl.planning.refuse import refuse_unenforced
 from vswitchctl.reconcile.device_diff import difference
 from vswitchctl.topology.validate import validate
 
