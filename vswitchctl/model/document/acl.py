@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model, model_validator
 
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
+from vswitchctl.model.document.value_types import (
+    EndText,
+    Entity,
+)
 
 MAX_RULES, MAX_ACLS = 1000, 32
 """Rules of an ACL and ACLs of an interface: each rule has an OpenFlow priority (16 bits) of its own."""
@@ -277,4 +281,22 @@ else:
                 Field(Peer(), description="The destination that an 'out' rule matches. Default: any."),
             ),
         },
+    )
+
+
+class Group(Entity):
+    """A group is a named list of IP addresses or endpoints.
+
+    All endpoints in a group must belong to the same tenant. ACL rules can use the group as a peer.
+    """
+
+    members: Annotated[tuple[EndText, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The interfaces in the group, each as 'node:interface', or as NETWORK/DOMAIN for a VM that "
+            "joins a network through libvirt. Default: none."
+        ),
+    )
+    addresses: Annotated[tuple[Cidr, ...], ONE_OR_MANY] = Field(
+        (), description="The IP addresses and subnets in the group. Default: none."
     )

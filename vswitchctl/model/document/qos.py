@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import (
     BaseModel,
@@ -16,6 +16,9 @@ from pydantic import (
 )
 
 from vswitchctl.model.document.spellings import whole
+from vswitchctl.model.document.value_types import (
+    Entity,
+)
 
 _BITS = {"bit": 1, "kbit": 10**3, "mbit": 10**6, "gbit": 10**9, "tbit": 10**12}
 _BYTES = {"byte": 8, "kbyte": 8 * 10**3, "mbyte": 8 * 10**6, "gbyte": 8 * 10**9}
@@ -238,3 +241,55 @@ class Storm(BaseModel):
 
     def __bool__(self) -> bool:
         return not (self.broadcast is self.multicast is self.unknown_unicast is None)
+
+
+class Qos(Entity):
+    """A QoS profile: a named set of rate limits that interfaces can use.
+
+    The direction 'in' is traffic to the interface, and 'out' is traffic from the interface.
+    """
+
+    max_rate: Rates | None = Field(
+        None,
+        description=(
+            "The maximum rate in bits per second, such as 100mbit. Write one value for both directions, or "
+            "{in: ..., out: ...}. Default: no limit."
+        ),
+    )
+    burst: Bursts | None = Field(
+        None,
+        description=(
+            "The amount of data that may be sent in a burst above 'max_rate', such as 1mbit or "
+            "64kbyte. Default: the amount that 'max_rate' allows in 0.25 seconds, but at least two "
+            "frames."
+        ),
+    )
+    min_rate: Rate | None = Field(
+        None,
+        description=(
+            "The guaranteed rate at which the interface can send when other interfaces compete for "
+            "bandwidth, such as 15mbit. This key needs the kernel datapath. Default: no guarantee."
+        ),
+    )
+    max_pps: PacketRates | None = Field(
+        None,
+        description=(
+            "The maximum number of packets per second, such as 500pps or 2kpps. Write one value for both "
+            "directions, or {in: ..., out: ...}. Default: no limit."
+        ),
+    )
+    mechanism: Literal["meter", "queue", "police"] = Field(
+        "meter",
+        description=(
+            "The mechanism that enforces 'max_rate' on traffic to the interface. A 'meter' drops excess "
+            "packets. A 'queue' delays excess packets, and needs the kernel datapath. The value 'police' "
+            "is not supported. Default: meter."
+        ),
+    )
+    dscp: Dscp | None = Field(
+        None,
+        description=(
+            "The DSCP value to set on every IP packet that the interface sends: a number from 0 to 63, or "
+            "a name such as ef or af41. Default: packets keep their DSCP value."
+        ),
+    )

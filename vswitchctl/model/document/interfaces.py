@@ -1,0 +1,249 @@
+"""The keys of interfaces and port groups."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal
+
+from pydantic import (
+    Field,
+    StrictBool,
+    model_validator,
+)
+
+from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.dhcp import ClientDhcp, is_absent
+from vswitchctl.model.document.qos import Storm
+from vswitchctl.model.document.spellings import (
+    ONE_OR_MANY,
+    is_auto,
+)
+from vswitchctl.model.document.value_types import (
+    LEARN_LIMIT,
+    AllowedAddresses,
+    Entity,
+    InterfaceAddress,
+    LearnLimit,
+    Mac,
+    Mtu,
+    Name,
+)
+
+
+class AllowedPair(Entity):
+    """Each `allowed` entry lets an interface send from an additional MAC address or IP address."""
+
+    mac: Mac | None = Field(
+        None,
+        description=(
+            "The additional source MAC address that the interface may use. Default: the interface's own "
+            "MAC address."
+        ),
+    )
+    ip: AllowedAddresses | None = Field(
+        None,
+        description=(
+            "The additional source IP address or subnet that the interface may use. Default: the "
+            "interface's own addresses."
+        ),
+    )
+
+
+class PortGroup(Entity):
+    """A port group holds the settings for VM NICs that join a network through libvirt.
+
+    To connect a VM's NIC to a network, write the network's name in the VM's libvirt XML. Each key of a port
+    group works like the interface key with the same name.
+    """
+
+    port_security: StrictBool = Field(
+        True,
+        description=(
+            "If true, the bridge drops packets whose source MAC address or IP address does not belong to "
+            "the NIC (anti-spoofing). Default: true."
+        ),
+    )
+    dhcp_server: StrictBool = Field(
+        False,
+        description=(
+            "If true, port security allows each NIC in the port group to act as a DHCP server or DHCP "
+            "relay. Default: false."
+        ),
+    )
+    router: StrictBool = Field(
+        False,
+        description=(
+            "If true, port security allows each NIC in the port group to send router advertisements and "
+            "redirects. Default: false."
+        ),
+    )
+    acls: Annotated[tuple[Name, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The names of the ACLs for each NIC in the port group, in the order in which the ACLs are "
+            "checked. Default: all traffic is allowed."
+        ),
+    )
+    learn_limit: LearnLimit = LEARN_LIMIT
+    qos: Name | None = Field(
+        None,
+        description=(
+            "The name of the QoS profile that sets the rate limits of each NIC in the port group. Default: "
+            "no limit."
+        ),
+    )
+    storm: Storm = Field(
+        Storm(),
+        description=(
+            "Storm control limits for the frames that each NIC in the port group sends. Default: the "
+            "limits of the network."
+        ),
+    )
+    trunk: Literal["all"] | None = Field(
+        None,
+        description=(
+            "Write 'all' to make each NIC of this port group a VLAN trunk. The trunk carries every "
+            "network of the tenant. Each of these networks needs a 'vlan' key. Default: a NIC connects "
+            "only to the network that defines the port group."
+        ),
+    )
+    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "Additional source MAC addresses and IP addresses that each NIC in the port group may use. "
+            "Default: none."
+        ),
+    )
+    dhcp: ClientDhcp | None = Field(
+        None,
+        exclude_if=is_absent,
+        description=(
+            "Additional DHCP settings for each NIC in the port group, such as the lease time. Default: the "
+            "DHCP settings of the network."
+        ),
+    )
+
+
+class Interface(Entity):
+    """A network interface of a VM or a namespace. The interface has one MAC address and is in one network."""
+
+    network: Name = Field(description="The name of the network that the interface is in.")
+    ip: Annotated[tuple[InterfaceAddress, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The IP addresses of the interface, each with a prefix length, such as 10.1.0.11/24. Write "
+            "'auto' to assign a free address from each subnet of the network. Default: no address."
+        ),
+    )
+    chosen: tuple[InterfaceAddress, ...] | None = Field(
+        None,
+        description=(
+            "A record of the IP addresses that vswitchctl assigned automatically ('ip: auto'). "
+            "vswitchctl maintains this record, so you do not need to write it."
+        ),
+    )
+    mac: Mac | None = Field(
+        None,
+        description=(
+            "The MAC address of the interface, in quotes. Default: a stable address that is derived from "
+            "the names of the topology, the node and the interface. A VM's interface has the MAC address "
+            "of the NIC."
+        ),
+    )
+    mtu: Mtu | None = Field(
+        None,
+        description=(
+            "The MTU of the interface in bytes, which must not exceed the MTU of the network. Default: the "
+            "MTU of the network."
+        ),
+    )
+    port_security: StrictBool = Field(
+        True,
+        description=(
+            "If true, the bridge drops packets whose source MAC address or IP address does not belong to "
+            "this interface (anti-spoofing). Default: true."
+        ),
+    )
+    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "Additional source MAC addresses and IP addresses that port security allows for this "
+            "interface. Default: none."
+        ),
+    )
+    dhcp_server: StrictBool = Field(
+        False,
+        description=(
+            "If true, port security allows the interface to act as a DHCP server or DHCP relay. Default: "
+            "false."
+        ),
+    )
+    router: StrictBool = Field(
+        False,
+        description=(
+            "If true, port security allows the interface to send router advertisements and redirects. "
+            "Default: false."
+        ),
+    )
+    acls: Annotated[tuple[Name, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The names of the ACLs of the interface, in the order in which the ACLs are checked. Default: "
+            "all traffic is allowed."
+        ),
+    )
+    bypass: StrictBool = Field(
+        False,
+        description=(
+            "If true, the VM's NIC may be of a type that bypasses the switch, such as PCI passthrough or "
+            "macvtap. Port security, ACLs and rate limits are not enforced on such a NIC. Default: false."
+        ),
+    )
+    learn_limit: LearnLimit = LEARN_LIMIT
+    qos: Name | None = Field(
+        None,
+        description=(
+            "The name of the QoS profile that sets the rate limits of the interface. Default: no limit."
+        ),
+    )
+    storm: Storm = Field(
+        Storm(),
+        description=(
+            "Storm control limits for the frames that the interface sends. Each limit overrides the same "
+            "limit of the network. Default: the limits of the network."
+        ),
+    )
+    trunk: Literal["all"] | None = Field(
+        None,
+        description=(
+            "Write 'all' to make the interface a VLAN trunk for all networks of its tenant. Each "
+            "network needs a 'vlan' key, which sets its VLAN tag. Port security and ACLs do not filter "
+            "the traffic of these additional networks. Default: no trunk. Without a trunk, the "
+            "interface carries only its own network and its declared VLAN interfaces."
+        ),
+    )
+    dhcp: ClientDhcp | None = Field(
+        None,
+        description=(
+            "Additional DHCP settings for this interface, such as a boot file. Default: the DHCP settings "
+            "of the network."
+        ),
+    )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_auto(cls, data: Any) -> Any:
+        """Read 'auto' among the addresses as `chosen`, which the addresses are added to once chosen."""
+        if not isinstance(data, Mapping) or "ip" not in data:
+            return data
+        given = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)
+        addresses = [one for one in given if not is_auto(one)]
+        if len(addresses) == len(given):
+            return data
+        return {**data, "ip": addresses, "chosen": data.get("chosen") or ()}
+
+    @property
+    def declared_ip(self) -> tuple[str, ...]:
+        """Its addresses without those that were chosen."""
+        chosen = set(self.chosen or ())
+        return tuple(text for text in self.ip if text not in chosen)

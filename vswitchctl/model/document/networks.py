@@ -1,0 +1,147 @@
+"""The keys of tenants and networks."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    WithJsonSchema,
+)
+
+from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.address_ranges import one_range
+from vswitchctl.model.document.dhcp import DhcpSwitch
+from vswitchctl.model.document.interfaces import PortGroup
+from vswitchctl.model.document.qos import Storm
+from vswitchctl.model.document.spellings import (
+    ONE_OR_MANY,
+)
+from vswitchctl.model.document.value_types import (
+    NAME,
+    Address,
+    AddressRange,
+    Entity,
+    Mtu,
+    Name,
+    Subnet,
+    Vlan,
+    Vni,
+)
+
+MAC_AGEING = 300
+"""Seconds: IEEE 802.1Q 8.8.3, the recommended default."""
+
+
+def _own_name(value: object) -> object:
+    """'true' stands for the network's own name, and 'false' for none."""
+    return (OWN_NAME if value else None) if isinstance(value, bool) else value
+
+
+OWN_NAME = "true"
+"""`libvirt` of a network that has its own name there."""
+
+LibvirtName = Annotated[
+    Name | None,
+    BeforeValidator(_own_name),
+    WithJsonSchema({"anyOf": [{"type": "boolean"}, {"type": "string", "pattern": NAME}, {"type": "null"}]}),
+]
+
+
+class Tenant(Entity):
+    """A tenant owns networks, VMs and namespaces.
+
+    Two tenants cannot exchange packets unless a router connects them.
+    """
+
+
+class Network(Entity):
+    """A layer 2 network that belongs to one tenant."""
+
+    tenant: Name
+    subnets: Annotated[tuple[Subnet, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The IPv4 and IPv6 subnets of the network, such as 10.1.0.0/24. Default: the addresses of "
+            "interfaces are not checked against a subnet."
+        ),
+    )
+    gateway: Annotated[tuple[Address, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The IP address of the router in each routed subnet, with at most one address per subnet. "
+            "Default: the network is not routed."
+        ),
+    )
+    range: Annotated[tuple[AddressRange, ...], ONE_OR_MANY, AfterValidator(one_range)] = Field(
+        (),
+        description=(
+            "The address ranges from which 'ip: auto' assigns addresses, such as "
+            "10.1.0.100-10.1.0.199. Default: all addresses in the network's subnets."
+        ),
+    )
+    reserved: Annotated[tuple[AddressRange, ...], ONE_OR_MANY] = Field(
+        (), description="The addresses, ranges and subnets that 'ip: auto' never assigns. Default: none."
+    )
+    vlan: Vlan | None = Field(
+        None,
+        description=(
+            "The VLAN ID of the network on links between bridges. Default: vswitchctl assigns a free VLAN "
+            "ID and keeps that ID."
+        ),
+    )
+    vni: Vni | None = Field(
+        None,
+        description=(
+            "The virtual network identifier (VNI) of the network in tunnels between hosts. Default: "
+            "vswitchctl assigns a free VNI and keeps that VNI."
+        ),
+    )
+    mtu: Mtu = Field(
+        1500,
+        description=(
+            "The MTU of the network in bytes. IPv6 needs at least 1280. Tunnels between hosts can reduce "
+            "the MTU. Default: 1500."
+        ),
+    )
+    mac_ageing: int = Field(
+        MAC_AGEING,
+        ge=1,
+        le=65535,
+        description=(
+            "The ageing time of learned MAC addresses, in seconds. An address expires after this many "
+            "seconds without a frame from that address. Default: 300."
+        ),
+    )
+    storm: Storm = Field(
+        Storm(),
+        description=(
+            "Storm control limits for each interface and each untagged uplink in the network. Default: no "
+            "limit."
+        ),
+    )
+    dhcp: DhcpSwitch = Field(
+        None,
+        description=(
+            "Enable the DHCP and DNS service, which gives endpoints their IP addresses and default router, "
+            "and resolves their names. Write true, or a mapping of DHCP settings. Default: false."
+        ),
+    )
+    libvirt: LibvirtName = Field(
+        None,
+        description=(
+            "The name under which vswitchctl defines this network in libvirt. Write true to use the "
+            "network's own name. A VM joins the network if a NIC in the VM's XML refers to this name. "
+            "Default: the network is not defined in libvirt."
+        ),
+    )
+    portgroups: dict[Name, PortGroup] = Field(
+        default_factory=dict,
+        description=(
+            "The port groups, by name. A port group is a policy for NICs. A NIC selects its group in "
+            "the libvirt XML, or otherwise gets the group 'default'. Default: no groups, so the NICs "
+            "have no ACLs and no rate limits."
+        ),
+    )

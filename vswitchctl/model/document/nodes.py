@@ -1,0 +1,410 @@
+"""The keys of each kind of node, such as bridges, namespaces, VMs and uplinks."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, TypeGuard
+
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    ConfigDict,
+    Discriminator,
+    Field,
+    StrictBool,
+    Tag,
+)
+
+from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.hosts import Route
+from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.qos import Rate, Storm
+from vswitchctl.model.document.spellings import (
+    ONE_OR_MANY,
+)
+from vswitchctl.model.document.value_types import (
+    LEARN_LIMIT,
+    Address,
+    DomainName,
+    EndpointText,
+    Entity,
+    InterfaceAddress,
+    LearnLimit,
+    Mtu,
+    Name,
+    NicMac,
+    UdpPort,
+    Vlan,
+)
+from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.model.kernel_limits import IFNAME_MAX
+
+UID_MAX = 2**32 - 2
+"""The highest user id: -1 stands for none, credentials(7)."""
+
+
+class Placed(Entity):
+    """A node that is on one host."""
+
+    host: Name | None = Field(
+        None,
+        description=(
+            "The host that the node is on. In a topology with several hosts, this key is required for "
+            "bridge nodes. Other nodes can omit the key. Default: the host of the node's bridge."
+        ),
+    )
+
+
+class Bridge(Placed):
+    """An Open vSwitch bridge.
+
+    A bridge with the key 'openflow' is on a remote switch that runs no vswitchctl daemon. The key
+    'host' names the host whose daemon manages the remote switch.
+    """
+
+    kind: Literal["bridge"]
+    datapath: Literal["auto", "system", "netdev"] = Field(
+        "auto",
+        description=(
+            "The Open vSwitch datapath: 'system' is the kernel datapath, and 'netdev' is the userspace "
+            "datapath. 'auto' selects the kernel datapath if the kernel module is available. Default: auto."
+        ),
+    )
+    ovsdb: EndpointText | None = Field(
+        None,
+        description=(
+            "The address of the remote switch's Open vSwitch database, as ssl:ADDRESS:PORT. Without "
+            "this key, vswitchctl sets only flows and meters, so the bridge and its ports must already "
+            "exist. Default: none."
+        ),
+    )
+    openflow: EndpointText | None = Field(
+        None,
+        description=(
+            "The OpenFlow address of the bridge, as ssl:ADDRESS:PORT. Set this key only for a bridge "
+            "on a remote switch. Default: no address, which means that the bridge is local."
+        ),
+    )
+    address: Address | None = Field(
+        None,
+        description=(
+            "The IP address of the remote switch's tunnel endpoint (VTEP). Default: the remote switch has "
+            "no tunnels."
+        ),
+    )
+    unprotected: StrictBool = Field(
+        False,
+        description=(
+            "If true, 'ovsdb' and 'openflow' may be unencrypted 'tcp:' addresses. An attacker on the "
+            "network path can then control the remote switch. Default: false."
+        ),
+    )
+
+    @property
+    def switch(self) -> str | None:
+        """The switch of another machine that it is a bridge of; None of a host's own."""
+        return self.ovsdb or self.openflow
+
+
+class LinuxBridge(Placed):
+    """A Linux bridge carries the untagged frames of one network."""
+
+    kind: Literal["linux-bridge"]
+    network: Name = Field(description="The name of the network that the Linux bridge carries.")
+    external: StrictBool = Field(
+        False,
+        description=(
+            "If true, other software such as libvirt manages the Linux bridge. vswitchctl connects links "
+            "to the bridge, but never creates or deletes the bridge. Default: false."
+        ),
+    )
+    learn_limit: LearnLimit = LEARN_LIMIT
+
+
+class Namespace(Placed):
+    """A namespace node is a Linux network namespace that belongs to one tenant.
+
+    Links connect the interfaces of the namespace to bridges.
+    """
+
+    kind: Literal["namespace"]
+    tenant: Name
+    interfaces: dict[Name, Interface] = Field(
+        default_factory=dict, description="The interfaces of the namespace, by device name. Default: none."
+    )
+    routes: Annotated[tuple[Route, ...], ONE_OR_MANY] = Field(
+        (), description="The static routes of the namespace. Default: none."
+    )
+    default_route: StrictBool = Field(
+        True,
+        description=(
+            "If true, the namespace gets a default route through the gateway of its network, if the "
+            "network has a gateway. Default: true."
+        ),
+    )
+    movable: StrictBool = Field(
+        False,
+        description="If true, 'vswitchctl migrate' can move the namespace to another host. Default: false.",
+    )
+    standalone: StrictBool = Field(
+        False,
+        description=(
+            "If true, vswitchctl keeps this node even when you apply a topology file that omits the "
+            "node. The command 'vswitchctl node set' sets this key to true when it adds a node. "
+            "Default: false."
+        ),
+    )
+
+
+class Vm(Placed):
+    """A libvirt VM.
+
+    The VM is identified by the name or UUID of its domain, and each NIC is identified by its MAC address.
+    """
+
+    kind: Literal["vm"]
+    tenant: Name
+    domain: DomainName = Field(
+        description=(
+            "The name of the VM's libvirt domain, as shown by 'virsh list --all', or the UUID of the domain."
+        )
+    )
+    interfaces: dict[NicMac, Interface] = Field(
+        default_factory=dict,
+        description=(
+            "The interfaces of the VM. Each key is the MAC address of a NIC, in lower case and in quotes. "
+            "Default: none."
+        ),
+    )
+    standalone: StrictBool = Field(
+        False,
+        description=(
+            "If true, vswitchctl keeps this node even when you apply a topology file that omits the "
+            "node. The command 'vswitchctl node set' sets this key to true when it adds a node. "
+            "Default: false."
+        ),
+    )
+
+    @property
+    def nics(self) -> tuple[str, ...]:
+        """The MAC addresses that name its NICs, each once: one may have only VLAN interfaces."""
+        return tuple(dict.fromkeys(map(nic_of, self.interfaces)))
+
+
+def may_move(node: object) -> TypeGuard[Vm | Namespace]:
+    """Whether a node may be on another host than the one of its file."""
+    return isinstance(node, Vm) or (isinstance(node, Namespace) and node.movable)
+
+
+class Tun(Namespace):
+    """A `tun` node is a network namespace that contains a TUN device.
+
+    A program, such as a VPN client, can read and write IP packets on the TUN device. The namespace forwards
+    packets between the TUN device and the namespace's interfaces.
+    """
+
+    kind: Literal["tun"]  # type: ignore[assignment]  # the tag of Node
+    device: str = Field(
+        "tun0", min_length=1, max_length=IFNAME_MAX, description="The name of the TUN device. Default: tun0."
+    )
+    ip: Annotated[tuple[InterfaceAddress, ...], ONE_OR_MANY] = Field(
+        (), description="The IP addresses of the TUN device, each with a prefix length. Default: none."
+    )
+    mtu: Mtu = Field(1500, description="The MTU of the TUN device in bytes. Default: 1500.")
+    user: int | None = Field(
+        None,
+        ge=0,
+        le=UID_MAX,
+        description=(
+            "The ID of the user that may open the TUN device. Default: only root may open the device."
+        ),
+    )
+
+
+EndpointNode = Namespace | Vm
+"""Nodes with interfaces that are endpoints."""
+
+
+SEPARATE = "separate"
+"""`lan` of an uplink to a physical LAN that no other uplink leads to."""
+
+
+class Bond(BaseModel):
+    """The settings of a bond, which combines several devices into one uplink.
+
+    See "Bonding Configuration" in ovs-vswitchd.conf.db(5).
+    """
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    mode: Literal["active-backup", "balance-slb", "balance-tcp"] = Field(
+        "active-backup",
+        description=(
+            "The bond mode. With active-backup, one device carries all traffic. balance-slb distributes "
+            "traffic by MAC address and VLAN. balance-tcp distributes traffic by connection, and needs "
+            "LACP. Default: active-backup."
+        ),
+    )
+    lacp: Literal["active", "passive"] | None = Field(
+        None,
+        description=(
+            "The LACP mode of the bond: 'active' or 'passive'. Default: 'active' if the bond mode is "
+            "balance-tcp, and no LACP in the other bond modes."
+        ),
+    )
+
+    @property
+    def negotiates(self) -> str:
+        """'active', 'passive' or 'off': the part that it takes in LACP."""
+        return self.lacp or ("active" if self.mode == "balance-tcp" else "off")
+
+
+def _device_or_bond(value: object) -> str:
+    return "bond" if isinstance(value, list | tuple) else "device"
+
+
+def _one_alone(value: str | tuple[str, ...]) -> str | tuple[str, ...]:
+    """A list of one interface is that interface."""
+    return value[0] if isinstance(value, tuple) and len(value) == 1 else value
+
+
+_DeviceText = Annotated[str, Field(min_length=1, max_length=IFNAME_MAX)]
+_Devices = Annotated[
+    Annotated[_DeviceText, Tag("device")] | Annotated[tuple[_DeviceText, ...], Tag("bond")],
+    Discriminator(_device_or_bond),
+    AfterValidator(_one_alone),
+]
+
+
+class Uplink(Placed):
+    """An uplink connects a bridge to a network outside the topology, through a network device of the host.
+
+    An uplink carries one network untagged, or several networks with VLAN tags.
+    """
+
+    kind: Literal["uplink"]
+    interface: _Devices = Field(
+        description="The name of a network device of the host, or a list of devices that form a bond."
+    )
+    bond: Bond = Field(
+        Bond(),
+        description=(
+            "The bond settings, which apply if 'interface' lists several devices. Default: active-backup "
+            "without LACP."
+        ),
+    )
+    network: Name | None = Field(
+        None, description="The network that the uplink carries untagged. Set either 'network' or 'trunk'."
+    )
+    trunk: dict[Name, Vlan] = Field(
+        default_factory=dict,
+        description=(
+            "The networks that use VLAN tags on the uplink. Map each network name to a VLAN ID. Set "
+            "either 'network' or 'trunk'."
+        ),
+    )
+    lan: Name | None = Field(
+        None,
+        description=(
+            "The name of the physical LAN that the uplink is connected to. Write 'separate' if this is "
+            "the only uplink on its LAN. Default: vswitchctl infers the LAN from VLAN IDs. Uplinks of "
+            "different hosts are assumed to share a LAN if they use the same VLAN ID for a network."
+        ),
+    )
+    learn_limit: LearnLimit = LEARN_LIMIT
+    storm: Storm = Field(
+        Storm(),
+        description=(
+            "Storm control limits for the frames that enter through the uplink. Default: the limits of the "
+            "uplink's 'network', or no limit for a trunk."
+        ),
+    )
+    rate: Rate | None = Field(
+        None,
+        description=(
+            "The bandwidth of the physical connection that the uplink uses, such as 100mbit. A queue "
+            "limits outgoing traffic to this rate. Default: the speed of the device."
+        ),
+    )
+    shared_with_host: bool = Field(
+        False,
+        description=(
+            "If true, the host shares the uplink's network device with the bridge, so the host's IP "
+            "addresses and routes keep working. Default: false."
+        ),
+    )
+
+    @property
+    def interfaces(self) -> tuple[str, ...]:
+        """Its devices: one, or the members of its bond."""
+        return (self.interface,) if isinstance(self.interface, str) else self.interface
+
+    @property
+    def bonded(self) -> bool:
+        return len(self.interfaces) > 1
+
+
+class Overlay(Entity):
+    """A full mesh of tunnels between the bridges that are linked to this node."""
+
+    kind: Literal["overlay"]
+    encapsulation: Literal["vxlan", "geneve"] = Field(
+        "vxlan", description="The tunnel protocol: vxlan or geneve. Default: vxlan."
+    )
+    port: UdpPort | None = Field(
+        None,
+        description="The UDP port of the overlay's tunnels. Default: 4789 for VXLAN, and 6081 for Geneve.",
+    )
+
+
+class Lan(Entity):
+    """A physical LAN that connects several hosts.
+
+    Each bridge that is linked to this node gets an uplink to the LAN.
+    """
+
+    kind: Literal["lan"]
+    interface: _Devices | None = Field(
+        None,
+        description=(
+            "The name of the network device that connects each host to the LAN, or a list of devices that "
+            "form a bond."
+        ),
+    )
+    bond: Bond = Field(
+        Bond(),
+        description=(
+            "The bond settings, which apply if 'interface' lists several devices. Default: active-backup "
+            "without LACP."
+        ),
+    )
+    network: Name | None = Field(
+        None,
+        description=(
+            "The untagged (native) network of this LAN. All uplinks to the LAN inherit this setting. "
+            "To override the setting, set the key 'network' or 'trunk' on an uplink."
+        ),
+    )
+    trunk: dict[Name, Vlan] = Field(
+        default_factory=dict,
+        description=(
+            "The networks that use VLAN tags on the LAN. Map each network name to a VLAN ID. The "
+            "mapping applies to every uplink to this LAN, unless the uplink sets its own 'network' or "
+            "'trunk'."
+        ),
+    )
+    shared_with_host: bool = Field(
+        False,
+        description=(
+            "Set this key to true if the hosts also use their NIC on this LAN for their own traffic. "
+            "The IP addresses and routes of each host then keep working after the NIC is connected to "
+            "the bridge. Default: false."
+        ),
+    )
+
+
+Spanning = Overlay | Lan
+"""Nodes that join hosts, and are on none."""
+
+Node = Annotated[
+    Bridge | LinuxBridge | Namespace | Tun | Vm | Uplink | Overlay | Lan, Field(discriminator="kind")
+]

@@ -1,0 +1,304 @@
+"""The top-level keys of the topology file, and the nodes and links that other keys imply."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Any, Self
+
+from pydantic import (
+    BeforeValidator,
+    Field,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
+
+from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document import derived_macs
+from vswitchctl.model.document.acl import Group, Rule
+from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.hosts import Host
+from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.links import Link, link_name, split_end
+from vswitchctl.model.document.networks import Network, Tenant
+from vswitchctl.model.document.nodes import (
+    Bridge,
+    EndpointNode,
+    Lan,
+    Namespace,
+    Node,
+    Uplink,
+    Vm,
+)
+from vswitchctl.model.document.qos import Qos, Storm
+from vswitchctl.model.document.routers import Router
+from vswitchctl.model.document.spellings import (
+    ONE_OR_MANY,
+    STORED,
+)
+from vswitchctl.model.document.value_types import (
+    EndText,
+    Entity,
+    Name,
+)
+from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
+
+MAX_TRUNK_INTERFACES = 20_000
+"""Maximum number of VLAN interfaces that all `trunk: all` keys of a document may stand for."""
+
+
+def _one_group(value: Any) -> Any:
+    """A list of endpoints where a list of groups is meant is one group."""
+    texts = isinstance(value, list | tuple) and value and all(isinstance(item, str) for item in value)
+    return (value,) if texts else value
+
+
+class Expect(Entity):
+    """This section states which endpoints must be able to reach each other.
+
+    `vswitchctl verify` checks these expectations.
+    """
+
+    reachable: Annotated[tuple[tuple[EndText, ...], ...], BeforeValidator(_one_group)] = Field(
+        (),
+        description=(
+            "A list of groups of endpoints. Endpoints in the same group must be able to reach each "
+            "other. They must not reach any endpoint outside their group."
+        ),
+    )
+
+
+def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespace | Vm:
+    """With a VLAN interface for each network that a trunk of the node carries and none is declared for."""
+    more = dict[str, Interface]()
+    for name, interface in node.interfaces.items():
+        if interface.trunk is not None and not (isinstance(node, Vm) and tag_of(name)):
+            own = {one.network for other, one in node.interfaces.items() if name in (other, base_of(other))}
+            more |= {
+                f"{name}.{network.vlan}": Interface(network=carried, port_security=False)
+                for carried, network in networks.items()
+                if network.tenant == node.tenant and network.vlan is not None and carried not in own
+            }
+    fresh = {name: interface for name, interface in more.items() if name not in node.interfaces}
+    return node.model_copy(update={"interfaces": {**node.interfaces, **fresh}}) if fresh else node
+
+
+def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network]) -> None:
+    """Raise ValueError if `trunk: all` would add too many interfaces. Existing interfaces do not count."""
+    tenant_networks = Counter(network.tenant for network in tagged.values())
+    added = 0
+    for node in nodes.values():
+        if isinstance(node, (Namespace, Vm)):
+            trunks = sum(interface.trunk is not None for interface in node.interfaces.values())
+            added += max(0, trunks * tenant_networks[node.tenant] - len(node.interfaces))
+    if added > MAX_TRUNK_INTERFACES:
+        raise ValueError(
+            f"'trunk: all' would add {added:,} VLAN interfaces, and the limit is {MAX_TRUNK_INTERFACES:,}; "
+            "declare only the VLAN interfaces that each node needs"
+        )
+
+
+class Topology(Entity):
+    """A topology: the hosts, networks, nodes, links, routers and policy of a virtual network."""
+
+    name: Name
+    hosts: dict[Name, Host] = Field(default_factory=dict)
+    tenants: dict[Name, Tenant] = Field(default_factory=dict)
+    networks: dict[Name, Network] = Field(
+        default_factory=dict, description="The layer 2 networks, by name. Default: none."
+    )
+    nodes: dict[Name, Node] = Field(
+        default_factory=dict,
+        description=(
+            "The nodes, by name: bridges, VMs, namespaces, uplinks, LANs and overlays. Default: none."
+        ),
+    )
+    links: Annotated[tuple[Link, ...], ONE_OR_MANY] = Field(
+        (),
+        description=(
+            "The links between nodes. Default: links are created only from the node keys 'bridge' and "
+            "'hosts'."
+        ),
+    )
+    qos: dict[Name, Qos] = Field(
+        default_factory=dict, description="The QoS profiles (rate limits), by name. Default: none."
+    )
+    groups: dict[Name, Group] = Field(
+        default_factory=dict,
+        description=(
+            "The groups of endpoints or addresses that ACL rules can refer to, by name. Default: none."
+        ),
+    )
+    acls: dict[Name, Annotated[tuple[Rule, ...], ONE_OR_MANY]] = Field(
+        default_factory=dict,
+        description="The access control lists (ACLs), by name. Each ACL is a list of rules. Default: none.",
+    )
+    routers: dict[Name, Router] = Field(
+        default_factory=dict,
+        description="The routers, by name. Default: no traffic is routed between networks.",
+    )
+    expect: Expect | None = Field(
+        None,
+        description=(
+            "The connectivity that 'vswitchctl verify' must confirm. Default: the command runs only "
+            "its standard checks."
+        ),
+    )
+
+    @model_validator(mode="after")
+    def _complete_uplinks(self) -> Self:
+        """Make the uplinks that links between LANs and bridges stand for; all else knows uplinks alone."""
+        lans = {name: node for name, node in self.nodes.items() if isinstance(node, Lan)}
+        if not lans:
+            return self
+        nodes, links = dict(self.nodes), list(self.links)
+        for number, link in enumerate(links):
+            for end, other in link.ways:
+                lan, name = lans.get(other), f"{other}-{end}"
+                if lan and lan.interface and isinstance(nodes.get(end), Bridge) and name not in nodes:
+                    nodes[name] = Uplink(
+                        kind="uplink",
+                        interface=lan.interface,
+                        bond=lan.bond,
+                        lan=other,
+                        shared_with_host=lan.shared_with_host,
+                    )
+                    links[number] = link.model_copy(update={"ends": (end, name)})
+        for name, node in nodes.items():
+            lan = lans.get(node.lan or "") if isinstance(node, Uplink) else None
+            if isinstance(node, Uplink) and lan and not (node.network or node.trunk):
+                nodes[name] = node.model_copy(update={"network": lan.network, "trunk": lan.trunk})
+        self.__dict__.update(nodes=nodes, links=tuple(links))  # frozen from here on
+        return self
+
+    @field_validator("nodes")
+    @classmethod
+    def _with_trunks(cls, nodes: dict[str, Node], info: ValidationInfo) -> dict[str, Node]:
+        """Add the VLAN interfaces that 'trunk: all' stands for."""
+        networks = {} if info.context is STORED else info.data.get("networks", {})
+        networks = {name: network for name, network in networks.items() if network.vlan is not None}
+        if networks:
+            _refuse_large_trunks(nodes, networks)
+        return {
+            name: with_trunk(node, networks) if networks and isinstance(node, EndpointNode) else node
+            for name, node in nodes.items()
+        }
+
+    @field_validator("links")
+    @classmethod
+    def _with_vlans(cls, links: tuple[Link, ...], info: ValidationInfo) -> tuple[Link, ...]:
+        """Add the links of VLAN interfaces, which follow from that of the interface with their frames."""
+        if info.context is STORED:
+            return links
+        nodes = info.data.get("nodes", {}).items()
+        interfaces = {name: node.interfaces for name, node in nodes if isinstance(node, EndpointNode)}
+        switches = {end: other for link in links if link.kind != "vlan" for end, other in link.ways}
+        found = unlinked(interfaces, switches, {end for link in links for end in link.ends})
+        return (*links, *(Link(ends=ends, kind="vlan") for ends in found))
+
+    def interface(self, end: str) -> Interface | None:
+        """The interface that 'node:interface' names, or None where there is none."""
+        node_name, _, interface_name = end.partition(":")
+        node = self.nodes.get(node_name)
+        # A tuple of classes is examined in half the time of their union, and this is asked most of all.
+        return node.interfaces.get(interface_name) if isinstance(node, (Namespace, Vm)) else None
+
+    def endpoints(self) -> dict[str, Interface]:
+        """Every 'node:interface' of the document, in its order."""
+        return {
+            f"{name}:{interface_name}": interface
+            for name, node in self.nodes.items()
+            if isinstance(node, EndpointNode)
+            for interface_name, interface in node.interfaces.items()
+        }
+
+    def storm(self, end: str) -> Storm:
+        """The limits on floods of 'node:interface', or of an uplink: its own, then its network's."""
+        spec = self.interface(end) or self.nodes.get(end)
+        if not isinstance(spec, Interface | Uplink):
+            return Storm()
+        network = self.networks.get(spec.network or "")
+        return spec.storm.over(network.storm) if network is not None else spec.storm
+
+    def limited(self) -> tuple[str, ...]:
+        """Every 'node:interface' and uplink with limits that take a number, in the document's order.
+
+        Their meters have their ids from it, and the queue by which an interface sends.
+        """
+        uplinks = [name for name, node in self.nodes.items() if isinstance(node, Uplink)]
+        return tuple(end for end in (*self.endpoints(), *uplinks) if self._metered(end))
+
+    def _metered(self, end: str) -> bool:
+        interface = self.interface(end)
+        profile = self.qos.get(interface.qos or "") if interface is not None else None
+        rates = profile is not None and any((profile.max_rate, profile.max_pps, profile.min_rate))
+        return rates or bool(self.storm(end))
+
+    def endpoint_mac(self, end: str) -> str:
+        """The declared MAC of 'node:interface', else the derived one; of a virtual machine its name."""
+        node_name, _, interface_name = end.partition(":")
+        interface = self.interface(end)
+        declared = interface.mac if interface is not None else None
+        if isinstance(self.nodes.get(node_name), Vm):
+            return declared or nic_of(interface_name)
+        return declared or derived_mac(self.name, end)
+
+    def gateway_mac(self, network: str) -> str:
+        """See `derived_macs.gateway_mac`."""
+        return derived_macs.gateway_mac(self.name, network)
+
+    def service_mac(self, network: str) -> str:
+        """See `derived_macs.service_mac`."""
+        return derived_macs.service_mac(self.name, network)
+
+    def lan_gateway_mac(self, network: str, uplink: str) -> str:
+        """See `derived_macs.lan_gateway_mac`."""
+        return derived_macs.lan_gateway_mac(self.name, network, uplink)
+
+    def next_hop_mac(self, network: str, address: str) -> str:
+        """See `derived_macs.next_hop_mac`."""
+        return derived_macs.next_hop_mac(self.name, network, address)
+
+    def nat_host_mac(self, network: str) -> str:
+        """See `derived_macs.nat_host_mac`."""
+        return derived_macs.nat_host_mac(self.name, network)
+
+    def nat_hop_mac(self, router: str, address: str) -> str:
+        """See `derived_macs.nat_hop_mac`."""
+        return derived_macs.nat_hop_mac(self.name, router, address)
+
+    def endpoint_mtu(self, end: str) -> int:
+        """The declared MTU of 'node:interface', else its network's."""
+        interface = self.interface(end)
+        if interface is None:
+            raise KeyError(end)
+        return interface.mtu or self.networks[interface.network].mtu
+
+
+def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:
+    """Of a node: its end, what that is linked to, and the link."""
+    for link in topology.links:
+        for end, other in link.ways:
+            if split_end(end)[0] == node:
+                yield end, other, link
+
+
+def entities(topology: Topology) -> tuple[str, ...]:
+    """Every entity of a topology by the name that owners and sources use."""
+    return (
+        *(f"hosts/{name}" for name in topology.hosts),
+        *(f"tenants/{name}" for name in topology.tenants),
+        *(f"networks/{name}" for name in topology.networks),
+        *(f"nodes/{name}" for name in topology.nodes),
+        *(f"interfaces/{end}" for end in topology.endpoints()),
+        *(f"links/{link_name(link)}" for link in topology.links),
+        *(f"acls/{name}" for name in topology.acls),
+        *(f"routers/{name}" for name in topology.routers),
+    )
+
+
+def count_of(topology: Topology) -> int:
+    """About the number of `entities`: most links are of one interface, so each link counts twice."""
+    sections = "hosts", "tenants", "networks", "nodes", "links", "links", "acls", "routers"
+    return sum(len(getattr(topology, name)) for name in sections)

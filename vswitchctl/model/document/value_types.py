@@ -1,0 +1,119 @@
+"""The types of values that several sections of the topology file share, such as names and addresses."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    StringConstraints,
+)
+
+from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.address_ranges import address_range
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
+from vswitchctl.model.document.spellings import (
+    address,
+    allowed_addresses,
+    interface_address,
+    mac,
+    route_target,
+    subnet,
+    tunnel_address,
+)
+from vswitchctl.model.document.vlan_interfaces import tag_of
+
+VLAN_MIN, VLAN_MAX = 1, 4094
+"""IEEE 802.1Q 9.6: VID 0 is priority-tagged, 4095 reserved."""
+
+VNI_MIN, VNI_MAX = 1, 2**24 - 1
+"""RFC 7348 section 5, RFC 8926 section 3.4: 24 bits; 0 is what a tunnel without a network has."""
+
+
+LEARN_LIMIT = 1024
+"""Default maximum of MACs that are learned behind a port of a network."""
+
+
+MTU_MIN, MTU_MAX = 68, 65535
+"""RFC 791: every IPv4 link carries 68 octets; a veth takes at most 65535."""
+
+
+NAME = r"^[A-Za-z0-9][A-Za-z0-9_.-]*$"
+
+Name = Annotated[
+    str,
+    StringConstraints(pattern=NAME, max_length=63),
+    Field(
+        description=(
+            "A name of at most 63 characters. The name may contain letters, digits, '_', '.' and '-', and "
+            "must begin with a letter or a digit."
+        )
+    ),
+]
+
+
+def _nic_mac(value: str) -> str:
+    nic, dot, tag = value.partition(".")
+    if tag_of(value):
+        return _nic_mac(nic) + dot + tag
+    address = mac(value)
+    if address != value:
+        raise ValueError(
+            f'the name of a NIC must be its MAC address in lower case with colons; write "{address}"'
+        )
+    return address
+
+
+def _domain_name(value: str) -> str:
+    if not value.isprintable() or "/" in value or value != value.strip():
+        raise ValueError(
+            "not a valid name for a libvirt domain; write the name as shown by 'virsh list --all'"
+        )
+    return value
+
+
+def _endpoint(value: str) -> str:
+    return str(parse_server_address(value))
+
+
+Mac = Annotated[str, AfterValidator(mac)]
+NicMac = Annotated[str, AfterValidator(_nic_mac)]
+DomainName = Annotated[str, StringConstraints(min_length=1, max_length=255), AfterValidator(_domain_name)]
+Subnet = Annotated[str, AfterValidator(subnet)]
+InterfaceAddress = Annotated[str, AfterValidator(interface_address)]
+Address = Annotated[str, AfterValidator(address)]
+TunnelAddress = Annotated[str, AfterValidator(tunnel_address)]
+EndpointText = Annotated[str, AfterValidator(_endpoint)]
+AllowedAddresses = Annotated[str, AfterValidator(allowed_addresses)]
+AddressRange = Annotated[str, BeforeValidator(address_range)]
+RouteTarget = Annotated[str, AfterValidator(route_target)]
+Vlan = Annotated[int, Field(ge=VLAN_MIN, le=VLAN_MAX)]
+Vni = Annotated[int, Field(ge=VNI_MIN, le=VNI_MAX)]
+UdpPort = Annotated[int, Field(ge=1, le=65535)]
+Mtu = Annotated[int, Field(ge=MTU_MIN, le=MTU_MAX)]
+LearnLimit = Annotated[
+    int,
+    Field(
+        ge=0,
+        le=65535,
+        description=(
+            "The maximum number of MAC addresses that a bridge learns on this port for each network. The "
+            "value 0 disables MAC learning on the port. Default: 1024."
+        ),
+    ),
+]
+EndText = Annotated[
+    str, Field(description="A node or an interface, written as 'node' or 'node:interface'.", min_length=1)
+]
+
+
+class Entity(BaseModel):
+    """What every part of a document shares: strict keys, frozen, an optional description."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, strict=False)
+
+    description: str = Field("", description="A free-text comment, which does not affect the network.")
