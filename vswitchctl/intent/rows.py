@@ -17,12 +17,14 @@ from pydantic import ValidationError
 
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import claims
+from vswitchctl.intent.extra_keys import encode_extra_keys, merge_extra_keys
 from vswitchctl.intent.port_group_dhcp import pack_group_settings, unpack_group_settings
 from vswitchctl.intent.tables import (
     ACL,
     ACL_RULE,
     CLAIM,
     CLAIMS,
+    EXTRA_KEYS,
     INTERFACE,
     NAMESPACE,
     NETWORK,
@@ -101,6 +103,8 @@ class Part:
         """The same row, read again, with the cached results of what did not change."""
         known = self.table is TOPOLOGY and self.decoded is not None
         former = (self.decoded, self.values or {}) if known else self.former
+        if columns.get(EXTRA_KEYS) != self.columns.get(EXTRA_KEYS):
+            former = None  # The earlier object may have a key that was removed.
         # Where only its source line changed, the object is the same; so is every flow that is made of it.
         same = not parts and all(columns[name] == self.columns[name] for name in self.table.modelled)
         decoded = self.decoded if same else None
@@ -154,6 +158,8 @@ def to_part(
     home: the host of nodes that name none. stored: the present rows, so that siblings keep their positions
     where they can.
     """
+    if stored is not None:
+        _refuse_unknown_keys(stored)
     root = _encode(TOPOLOGY, _Item("", 0, topology), "", sources)
     for part in root.parts[NETWORKS].values():
         part.columns["tag"] = tags[part.columns["name"]]
@@ -181,6 +187,19 @@ def to_part(
     )
     _place(root, stored)
     return root
+
+
+def _refuse_unknown_keys(stored: Part) -> None:
+    """Raise InvalidTopology if the rows contain a key of a newer release, which a write would erase.
+
+    Rows that are invalid for another reason may be overwritten, because that is how users repair them.
+    """
+    try:
+        _decode(stored)
+    except InvalidTopology as error:
+        details = error.__cause__.errors() if isinstance(error.__cause__, ValidationError) else ()
+        if any(detail["type"] == "extra_forbidden" for detail in details):
+            raise
 
 
 def with_child(root: Part, column: str, child: Part) -> Part:
@@ -287,6 +306,8 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
     for attribute, column, encode in _encoders(table):
         encoded = encode(value if table.bare else getattr(value, attribute))
         columns[column] = encoded or _NOTHING.get(type(encoded), encoded)
+    if table.model is not None:
+        columns[EXTRA_KEYS] = encode_extra_keys(table, value)
     if table is NETWORK:
         pack_group_settings(value, columns)
     if "name" in table.stored:
@@ -442,6 +463,12 @@ def _made(part: Part) -> Any:
         attribute: codec.decode(part.columns[table.column(attribute)])
         for attribute, codec in table.columns.items()
     }
+    if extra_keys := part.columns.get(EXTRA_KEYS):
+        try:
+            merge_extra_keys(extra_keys, value)
+        except ValueError as error:
+            details = {"type": "json_invalid", "loc": (EXTRA_KEYS,), "msg": str(error)}
+            raise InvalidTopology((_finding(part, details),)) from error
     for attribute, columns in _attributes(table).items():
         below = (part.parts[held.column] for held in columns)
         value[attribute] = part.work_out(attribute, partial(_decode_below, columns), *below)
@@ -455,7 +482,7 @@ def _made(part: Part) -> Any:
         return table.model.model_validate({**table.constant, **value}, context=STORED)
     # Only what changed is made and checked again: the rest stays the same objects.
     model, values = part.former
-    changed = {name: new for name, new in value.items() if not alike(new, values[name])}
+    changed = {name: new for name, new in value.items() if name not in values or not alike(new, values[name])}
     checked = table.model.model_validate({**table.constant, "name": value["name"], **changed}, context=STORED)
     return model.model_copy(
         update={name: _uncopied(getattr(checked, name), given) for name, given in changed.items()}
@@ -485,6 +512,12 @@ def _decode_below(columns: Sequence[Held], *parts: Mapping[Key, Part]) -> Any:
 
 def _finding(part: Part, found: Any) -> str:
     what = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
+    if found["type"] == "extra_forbidden":
+        return (
+            f"the database contains the key '{'.'.join(map(str, found['loc']))}' for {what}, but this "
+            "release of vswitchctl does not know the key; upgrade vswitchctl on this host, or remove the key "
+            "on a host that runs a newer release"
+        )
     return (
         f"the database contains an invalid value for {what}. The key {'.'.join(map(str, found['loc']))} has "
         f"this error: {found['msg']}; apply the topology file again, or destroy the topology"

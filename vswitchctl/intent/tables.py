@@ -1,7 +1,8 @@
 """Mapping of the model's attributes to columns of the intent database: declarations only.
 
-To add a kind of entity: its table in `vswitchctl.ovsschema`, one `Table` here, and a `Held` in the table that
-holds it. A unit test compares the three (model, this mapping, schema), so nothing is forgotten silently.
+A new key of the topology file needs no entry here, because `extra_keys.py` stores every key that has no
+column. If a new kind of entity needs rows of its own, add its table to `vswitchctl.ovsschema`, a `Table` to
+this file, and a `Held` to the table that holds the entity.
 """
 
 from __future__ import annotations
@@ -49,6 +50,9 @@ from vswitchctl.model.topology import (
 Value = Any
 """A column's value as the ovs library gives it: an atom, a list (a set or an optional) or a dict (a map)."""
 
+EXTRA_KEYS: Final = "extra_keys"
+"""The JSON column of every table that has a model. See `extra_keys.py`."""
+
 
 @dataclass(frozen=True, slots=True)
 class Codec:
@@ -56,6 +60,18 @@ class Codec:
 
     encode: Callable[[Any], Value]
     decode: Callable[[Value], Any]
+    nested_keys: tuple[str, ...] = ()
+    """The keys of a nested model that the column can hold. Any other key of that model is an extra key."""
+
+
+def _map_of(**defaults: Any) -> Codec:
+    """Return a codec that stores these keys of a nested model in a map, unless they have their defaults."""
+
+    def encode(model: BaseModel) -> Value:
+        values = vars(model)
+        return {key: values[key] for key, default in defaults.items() if values[key] != default}
+
+    return Codec(encode, dict, tuple(defaults))
 
 
 PLAIN = Codec(lambda value: value, lambda column: column)
@@ -70,14 +86,15 @@ MAP = Codec(dict, dict)
 TEXT = Codec(str, lambda column: column)
 TEXTS = Codec(lambda value: dict(enumerate(map(str, value))), LIST.decode)
 """A number or a text, which the model tells apart."""
-PEER = Codec(lambda value: dict(value.named), dict)
+PEER = _map_of(cidr=None, network=None, group=None, interface=None, portgroup=None)
 OPTIONAL_TEXT = Codec(
     lambda value: [] if value is None else [str(value)], lambda column: column[0] if column else None
 )
-STORM = Codec(lambda value: {key: rate for key, rate in value if rate is not None}, dict)
+STORM = _map_of(broadcast=None, multicast=None, unknown_unicast=None)
 RATE = Codec(
     lambda value: [] if value is None else [value.rate],
     lambda column: {"rate": column[0]} if column else None,
+    nested_keys=("rate",),
 )
 
 
@@ -97,8 +114,7 @@ OPTIONAL_DEVICES = Codec(
     lambda value: [] if value is None else [DEVICES.encode(value)],
     lambda column: DEVICES.decode(column[0]) if column else None,
 )
-GIVEN = Codec(lambda value: value.model_dump(exclude_defaults=True), dict)
-"""The keys of a mapping that differ from their defaults: none in rows written before the column existed."""
+BOND = _map_of(mode="active-backup", lacp=None)
 DHCP = Codec(
     lambda value: [] if value is None else [value.model_dump_json(exclude_defaults=True)],
     lambda column: json.loads(column[0]) if column else None,
@@ -164,12 +180,13 @@ class Table:
     @property
     def every_column(self) -> tuple[str, ...]:
         """The columns of a row, without those that hold parts."""
-        return (*map(self.column, self.columns), *self.stored)
+        return (*self.modelled, *self.stored)
 
     @property
     def modelled(self) -> tuple[str, ...]:
         """The columns that the model's object is made of."""
-        return tuple(map(self.column, self.columns))
+        columns = tuple(map(self.column, self.columns))
+        return columns if self.model is None else (*columns, EXTRA_KEYS)
 
     def column(self, attribute: str) -> str:
         return self.renamed.get(attribute, attribute)
@@ -342,7 +359,7 @@ UPLINK = Table(
     Uplink,
     {
         "interface": DEVICES,
-        "bond": GIVEN,
+        "bond": BOND,
         "network": OPTIONAL,
         "trunk": MAP,
         "lan": UPLINK_LAN,
@@ -368,7 +385,7 @@ LAN = Table(
     Lan,
     {
         "interface": OPTIONAL_DEVICES,
-        "bond": GIVEN,
+        "bond": BOND,
         "network": OPTIONAL,
         "trunk": MAP,
         "shared_with_host": UNLESS_TRUE,

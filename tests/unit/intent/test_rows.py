@@ -17,6 +17,7 @@ from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
+from vswitchctl.intent.extra_keys import keys_without_column
 from vswitchctl.intent.operations import operations
 from vswitchctl.intent.rows import UPLINKS, Part, positions, to_part, to_stored
 from vswitchctl.intent.server import DATABASE, schema_path
@@ -90,7 +91,7 @@ def test_schema_is_the_database() -> None:
 
 @pytest.mark.parametrize("table", list(tables()), ids=lambda table: table.name)
 def test_model_mapping_and_schema_agree(table: Table) -> None:
-    """A field added to the model, or a column added to the schema, has to be mapped."""
+    """Every column is mapped, and every mapped attribute is a key of the model."""
     held = {held.column for held in table.holds}
     derived = {CLAIMS, *STATUS_COLUMNS} if table is TOPOLOGY else {"scope"}
     assert {*table.every_column, *held, *derived} == set(SCHEMA["tables"][table.name]["columns"])
@@ -99,6 +100,7 @@ def test_model_mapping_and_schema_agree(table: Table) -> None:
             *table.columns,
             *table.constant,
             *table.in_parent,
+            *keys_without_column(table),
             *(held.attribute for held in table.holds),
         }
         named = {"name"} & set(table.model.model_fields)
