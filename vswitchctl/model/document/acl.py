@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model, model_validator
+from pydantic import BaseModel, BeforeValidator, ConfigDict, create_model, model_validator
 
+from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, cidr, whole
 from vswitchctl.model.document.value_types import (
     EndText,
     Entity,
+    names_joined_vm,
 )
 
 MAX_RULES, MAX_ACLS = 1000, 32
@@ -104,25 +107,30 @@ class Peer(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    cidr: Cidr | None = Field(
-        None, description="The IP address or subnet that the ACL rule matches, such as 10.1.0.0/24."
+    cidr: Cidr | None = key(
+        None,
+        schema=patterns.either(patterns.CIDR, {"type": "null"}),
+        description="The IP address or subnet that the ACL rule matches, such as 10.1.0.0/24.",
     )
-    network: str | None = Field(
+    network: str | None = key(
         None, description="The name of a network. The ACL rule matches the subnets of that network."
     )
-    group: str | None = Field(
+    group: str | None = key(
         None,
         description="The name of a group. The ACL rule matches the interfaces and addresses in that group.",
     )
-    interface: str | None = Field(
+    interface: str | None = key(
         None,
+        since=releases.JOINED_VMS,
+        since_if=names_joined_vm,
         description=(
             "The interface that the ACL rule matches. Write 'node:interface', or NETWORK/DOMAIN for a "
             "VM that joins a network through libvirt."
         ),
     )
-    portgroup: str | None = Field(
+    portgroup: str | None = key(
         None,
+        since=releases.JOINED_VMS,
         description="The port group whose NICs the ACL rule matches. Write the port group as NETWORK/NAME.",
     )
 
@@ -140,12 +148,12 @@ class Peer(BaseModel):
         """What is given: nothing for any peer, else one key and its value."""
         given = {"cidr": self.cidr, "network": self.network, "group": self.group, "interface": self.interface}
         given["portgroup"] = self.portgroup
-        return {key: value for key, value in given.items() if value is not None}
+        return {name: value for name, value in given.items() if value is not None}
 
 
 AnyPeer = Annotated[Peer, BeforeValidator(_peer)]
 
-MOST_LINES = 1000
+MAX_LOG_RATE = 1000
 """Maximum rate of a rule's log, in lines a second: as many packets as a bridge punts for a tenant."""
 
 
@@ -158,10 +166,10 @@ class Log(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    rate: int = Field(
+    rate: Annotated[int, Quantity("a log rate", "lines per second")] = key(
         10,
         ge=1,
-        le=MOST_LINES,
+        le=MAX_LOG_RATE,
         description="The maximum number of log lines per second for the rule. Default: 10.",
     )
 
@@ -179,34 +187,42 @@ class RuleBase(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    description: str = Field("", description="A free-text comment, which does not affect the network.")
-    direction: Annotated[Literal["in", "out"], ANY_CASE] = Field(
+    description: str = key("", description="A free-text comment, which does not affect the network.")
+    direction: Annotated[Literal["in", "out"], ANY_CASE] = key(
+        schema=patterns.any_case("in", "out"),
+        placeholder="in",
         description=(
             "The direction of the traffic: 'in' matches traffic to the interface, and 'out' matches "
             "traffic from the interface."
-        )
+        ),
     )
-    action: Annotated[Literal["allow", "deny", "reject"], ANY_CASE] = Field(
+    action: Annotated[Literal["allow", "deny", "reject"], ANY_CASE] = key(
+        schema=patterns.any_case("allow", "deny", "reject"),
+        placeholder="allow",
         description=(
             "The action for matching packets. 'allow' forwards the packet, and 'deny' drops the packet. "
             "'reject' drops the packet and sends a TCP reset or an ICMP error to the sender."
-        )
+        ),
     )
-    protocol: Protocol = Field(
+    protocol: Protocol = key(
         "any",
+        schema=patterns.either(patterns.any_case(*PROTOCOLS), patterns.integer(0, 255)),
+        examples=["tcp", 47],
         description=(
             "The protocol to match: any, tcp, udp, sctp, icmp, icmpv6, or an IP protocol number from 0 to "
             "255. Default: any."
         ),
     )
-    ports: Annotated[tuple[Port, ...], ONE_OR_MANY] = Field(
+    ports: Annotated[tuple[Port, ...], ONE_OR_MANY] = key(
         (),
+        schema=patterns.PORT,
+        examples=[[80, 443, "8000-8100"]],
         description=(
             "The destination ports and port ranges to match, such as [80, 8000-8100]. The protocol must be "
             "tcp, udp or sctp. Default: all ports."
         ),
     )
-    icmp_type: int | None = Field(
+    icmp_type: Annotated[int | None, Quantity("an ICMP type")] = key(
         None,
         ge=0,
         le=255,
@@ -215,7 +231,7 @@ class RuleBase(BaseModel):
             "Default: all types."
         ),
     )
-    stateful: bool = Field(
+    stateful: bool = key(
         True,
         strict=True,
         description=(
@@ -223,8 +239,11 @@ class RuleBase(BaseModel):
             "rule checks each packet separately. Default: true."
         ),
     )
-    log: AnyLog = Field(
+    log: AnyLog = key(
         None,
+        accepts_boolean=True,
+        schema=patterns.or_model(patterns.BOOLEAN, "Log"),
+        examples=[True, {"rate": 10}],
         description=(
             "If true, the daemon logs the packets that the rule matches, at up to 10 lines per second. "
             "Write {rate: 50} to set another number of lines per second. Default: false."
@@ -274,11 +293,19 @@ else:
         **{
             "from": (
                 AnyPeer,
-                Field(Peer(), description="The source that an 'in' rule matches. Default: any."),
+                key(
+                    Peer(),
+                    schema=patterns.PEER,
+                    description="The source that an 'in' rule matches. Default: any.",
+                ),
             ),
             "to": (
                 AnyPeer,
-                Field(Peer(), description="The destination that an 'out' rule matches. Default: any."),
+                key(
+                    Peer(),
+                    schema=patterns.PEER,
+                    description="The destination that an 'out' rule matches. Default: any.",
+                ),
             ),
         },
     )
@@ -290,13 +317,18 @@ class Group(Entity):
     All endpoints in a group must belong to the same tenant. ACL rules can use the group as a peer.
     """
 
-    members: Annotated[tuple[EndText, ...], ONE_OR_MANY] = Field(
+    members: Annotated[tuple[EndText, ...], ONE_OR_MANY] = key(
         (),
+        since=releases.JOINED_VMS,
+        since_if=names_joined_vm,
         description=(
             "The interfaces in the group, each as 'node:interface', or as NETWORK/DOMAIN for a VM that "
             "joins a network through libvirt. Default: none."
         ),
     )
-    addresses: Annotated[tuple[Cidr, ...], ONE_OR_MANY] = Field(
-        (), description="The IP addresses and subnets in the group. Default: none."
+    addresses: Annotated[tuple[Cidr, ...], ONE_OR_MANY] = key(
+        (),
+        schema=patterns.CIDR,
+        examples=[["10.9.0.0/16", "192.0.2.7"]],
+        description="The IP addresses and subnets in the group. Default: none.",
     )

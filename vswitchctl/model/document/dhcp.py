@@ -15,10 +15,12 @@ from pydantic import (
     StringConstraints,
 )
 
+from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.lease_time import LeaseTime
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
 
-OPTIONS_MOST: Final = 64
+MAX_OPTIONS: Final = 64
 """Maximum number of further DHCP options of a network or an interface."""
 
 OF_ADDRESSES: Final = frozenset((*range(3, 12), 41, 42, 44, 45, 48, 49, 65, *range(69, 77)))
@@ -68,11 +70,6 @@ def _switched(value: Any) -> Any:
     return {True: {}, False: None}.get(value, value) if isinstance(value, bool) else value
 
 
-def is_absent(value: object) -> bool:
-    """Return whether a key is unused. Documents omit such a key if an older release would refuse it."""
-    return value is None
-
-
 Ip = Annotated[str, AfterValidator(address)]
 Ipv4 = Annotated[Ip, AfterValidator(_ipv4)]
 PlainText = Annotated[str, StringConstraints(max_length=255), AfterValidator(_plain)]
@@ -81,7 +78,7 @@ Options = Annotated[
     dict[OptionNumber, PlainText],
     AfterValidator(_addressed),
     Field(
-        max_length=OPTIONS_MOST,
+        max_length=MAX_OPTIONS,
         description=(
             "Additional DHCPv4 options, as a mapping from the option number to the value, such as {66: "
             "10.1.0.9}. Default: none."
@@ -98,10 +95,15 @@ class DhcpRoute(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    to: Annotated[str, AfterValidator(route_target), AfterValidator(_ipv4)] = Field(
-        description="The IPv4 destination subnet of the route, such as 10.9.0.0/16."
+    to: Annotated[str, AfterValidator(route_target), AfterValidator(_ipv4)] = key(
+        schema=patterns.ROUTE_TARGET,
+        placeholder="10.2.0.0/24",
+        examples=["10.9.0.0/16"],
+        description="The IPv4 destination subnet of the route, such as 10.9.0.0/16.",
     )
-    via: Ipv4 = Field(description="The IPv4 address of the next hop.")
+    via: Ipv4 = key(
+        schema=patterns.ADDRESS, placeholder="10.1.0.1", description="The IPv4 address of the next hop."
+    )
 
 
 class ClientDhcp(BaseModel):
@@ -112,24 +114,28 @@ class ClientDhcp(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    boot_file: PlainText | None = Field(
+    boot_file: PlainText | None = key(
         None, description="The file name or URL that PXE clients boot from. Default: none."
     )
-    boot_server: Ipv4 | None = Field(
-        None, description="The IPv4 address of the TFTP server that provides the boot file. Default: none."
-    )
-    options: Options = Field(default_factory=dict)
-    lease_time: LeaseTime | None = Field(
+    boot_server: Ipv4 | None = key(
         None,
-        exclude_if=is_absent,
+        schema=patterns.ADDRESS,
+        description="The IPv4 address of the TFTP server that provides the boot file. Default: none.",
+    )
+    options: Options = key(default_factory=dict)
+    lease_time: LeaseTime | None = key(
+        None,
+        since=releases.DHCP_LEASES,
+        schema=patterns.either({"type": "integer"}, {"type": "string"}),
+        examples=["10m", 600],
         description=(
             "The duration of a DHCP lease, from 2 minutes to 365 days, such as 600 (seconds), 10m, 12h or "
             "7d. Default: the lease time of the network, or 1h."
         ),
     )
-    default_route: StrictBool | None = Field(
+    default_route: StrictBool | None = key(
         None,
-        exclude_if=is_absent,
+        since=releases.DHCP_LEASES,
         description=(
             "If false, clients receive IPv4 routes to the subnets of the network's router instead of a "
             "default route. Only the network's setting also removes the IPv6 default route. Default: the "
@@ -144,40 +150,47 @@ class Dhcp(ClientDhcp):
     The service gives endpoints their IP addresses and default router, and resolves their names.
     """
 
-    address: Ipv4 | None = Field(
+    address: Ipv4 | None = key(
         None,
+        schema=patterns.ADDRESS,
         description=(
             "The IPv4 address of the DHCP and DNS service. Use this key if the topology has no router "
             "for the network. Default: the highest usable address of the subnet that is not a gateway "
             "address."
         ),
     )
-    gateway: Ipv4 | None = Field(
+    gateway: Ipv4 | None = key(
         None,
+        schema=patterns.ADDRESS,
         description=(
             "The IPv4 address of the default router that DHCP clients receive. Set this key if the router "
             "is outside the topology. Default: the 'gateway' of the network."
         ),
     )
-    domain: Domain | None = Field(
+    domain: Domain | None = key(
         None,
         description=(
             "The DNS domain of the endpoints' names. Other names in this domain do not resolve. Default: "
             "NETWORK.internal."
         ),
     )
-    resolvers: Annotated[tuple[Ip | Literal["host"], ...], ONE_OR_MANY] = Field(
+    resolvers: Annotated[tuple[Ip | Literal["host"], ...], ONE_OR_MANY] = key(
         ("host",),
+        schema=patterns.either({"const": "host"}, patterns.ADDRESS),
+        examples=["host", ["192.0.2.53"]],
         description=(
             "The IP addresses of the DNS servers that resolve names outside the network's domain. The "
             "value 'host' stands for the DNS servers of the host. An empty list disables DNS forwarding. "
             "Default: host."
         ),
     )
-    ntp: Annotated[tuple[Ipv4, ...], ONE_OR_MANY] = Field(
-        (), description="The IPv4 addresses of the NTP servers that DHCP clients receive. Default: none."
+    ntp: Annotated[tuple[Ipv4, ...], ONE_OR_MANY] = key(
+        (),
+        schema=patterns.ADDRESS,
+        examples=["192.0.2.123"],
+        description="The IPv4 addresses of the NTP servers that DHCP clients receive. Default: none.",
     )
-    routes: Annotated[tuple[DhcpRoute, ...], ONE_OR_MANY] = Field(
+    routes: Annotated[tuple[DhcpRoute, ...], ONE_OR_MANY] = key(
         (), description="The static IPv4 routes that DHCP clients receive. Default: none."
     )
 

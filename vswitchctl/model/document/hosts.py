@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import (
-    Field,
-)
-
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document import patterns
+from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
 )
@@ -29,13 +27,21 @@ class Route(Entity):
     A host uses its routes to reach the other hosts.
     """
 
-    to: RouteTarget = Field(
+    to: RouteTarget = key(
+        schema=patterns.ROUTE_TARGET,
+        placeholder="10.2.0.0/24",
+        examples=["default", "10.2.0.0/24"],
         description=(
             "The destination subnet of the route, such as 10.2.0.0/24. The value 'default' stands for "
             "0.0.0.0/0."
-        )
+        ),
     )
-    via: Address = Field(description="The IP address of the next hop.")
+    via: Address = key(
+        schema=patterns.ADDRESS,
+        placeholder="10.1.0.1",
+        examples=["10.1.0.1"],
+        description="The IP address of the next hop.",
+    )
 
 
 class Host(Entity):
@@ -44,14 +50,14 @@ class Host(Entity):
     If a topology file has no `hosts` key, the topology runs on the host where you first applied the file.
     """
 
-    address: TunnelAddress | None = Field(
+    address: TunnelAddress | None = key(
         None,
         description=(
             "The IPv4 or IPv6 address of this host's tunnel endpoint (VTEP). Include the prefix length if "
             "you set 'underlay'. Default: the host has no tunnels."
         ),
     )
-    underlay: str | None = Field(
+    underlay: str | None = key(
         None,
         min_length=1,
         max_length=IFNAME_MAX,
@@ -61,15 +67,15 @@ class Host(Entity):
             "host."
         ),
     )
-    routes: Annotated[tuple[Route, ...], ONE_OR_MANY] = Field(
+    routes: Annotated[tuple[Route, ...], ONE_OR_MANY] = key(
         (),
         description=(
             "The static routes that this host uses to reach other hosts. You need a route if another "
             "host is outside the subnet of this host's 'address'. Default: none."
         ),
     )
-    mtu: Mtu = Field(1500, description="The MTU of the path to the other hosts, in bytes. Default: 1500.")
-    labels: dict[Name, str] = Field(
+    mtu: Mtu = key(1500, description="The MTU of the path to the other hosts, in bytes. Default: 1500.")
+    labels: dict[Name, str] = key(
         default_factory=dict,
         description=(
             "Labels that describe the host, such as {rack: a}. Labels do not affect the network. Default: "

@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 
 from pydantic import (
-    Field,
     StrictBool,
     model_validator,
 )
 
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
-from vswitchctl.model.document.dhcp import ClientDhcp, is_absent
+from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.dhcp import ClientDhcp
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
@@ -33,15 +34,18 @@ from vswitchctl.model.document.value_types import (
 class AllowedPair(Entity):
     """Each `allowed` entry lets an interface send from an additional MAC address or IP address."""
 
-    mac: Mac | None = Field(
+    mac: Mac | None = key(
         None,
+        schema=patterns.MAC,
         description=(
             "The additional source MAC address that the interface may use. Default: the interface's own "
             "MAC address."
         ),
     )
-    ip: AllowedAddresses | None = Field(
+    ip: AllowedAddresses | None = key(
         None,
+        schema=patterns.CIDR,
+        examples=["10.1.0.100", "10.1.0.0/28"],
         description=(
             "The additional source IP address or subnet that the interface may use. Default: the "
             "interface's own addresses."
@@ -49,57 +53,67 @@ class AllowedPair(Entity):
     )
 
 
-class PortGroup(Entity):
+class NicSettings(Entity):
+    """Declare a key here if both interfaces and port groups have the key.
+
+    A VM that joins a network by name gets the value of its port group. The older common keys, such as `acls`,
+    are in the two subclasses, because their descriptions, their order and their releases differ.
+    """
+
+
+class PortGroup(NicSettings):
     """A port group holds the settings for VM NICs that join a network through libvirt.
 
     To connect a VM's NIC to a network, write the network's name in the VM's libvirt XML. Each key of a port
     group works like the interface key with the same name.
     """
 
-    port_security: StrictBool = Field(
+    port_security: StrictBool = key(
         True,
         description=(
             "If true, the bridge drops packets whose source MAC address or IP address does not belong to "
             "the NIC (anti-spoofing). Default: true."
         ),
     )
-    dhcp_server: StrictBool = Field(
+    dhcp_server: StrictBool = key(
         False,
         description=(
             "If true, port security allows each NIC in the port group to act as a DHCP server or DHCP "
             "relay. Default: false."
         ),
     )
-    router: StrictBool = Field(
+    router: StrictBool = key(
         False,
         description=(
             "If true, port security allows each NIC in the port group to send router advertisements and "
             "redirects. Default: false."
         ),
     )
-    acls: Annotated[tuple[Name, ...], ONE_OR_MANY] = Field(
+    acls: Annotated[tuple[Name, ...], ONE_OR_MANY] = key(
         (),
+        schema=patterns.NAME,
+        examples=["web", ["web", "closed"]],
         description=(
             "The names of the ACLs for each NIC in the port group, in the order in which the ACLs are "
             "checked. Default: all traffic is allowed."
         ),
     )
     learn_limit: LearnLimit = LEARN_LIMIT
-    qos: Name | None = Field(
+    qos: Name | None = key(
         None,
         description=(
             "The name of the QoS profile that sets the rate limits of each NIC in the port group. Default: "
             "no limit."
         ),
     )
-    storm: Storm = Field(
+    storm: Storm = key(
         Storm(),
         description=(
             "Storm control limits for the frames that each NIC in the port group sends. Default: the "
             "limits of the network."
         ),
     )
-    trunk: Literal["all"] | None = Field(
+    trunk: Literal["all"] | None = key(
         None,
         description=(
             "Write 'all' to make each NIC of this port group a VLAN trunk. The trunk carries every "
@@ -107,16 +121,17 @@ class PortGroup(Entity):
             "only to the network that defines the port group."
         ),
     )
-    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = Field(
+    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = key(
         (),
+        since=releases.JOINED_VMS,
         description=(
             "Additional source MAC addresses and IP addresses that each NIC in the port group may use. "
             "Default: none."
         ),
     )
-    dhcp: ClientDhcp | None = Field(
+    dhcp: ClientDhcp | None = key(
         None,
-        exclude_if=is_absent,
+        since=releases.DHCP_LEASES,
         description=(
             "Additional DHCP settings for each NIC in the port group, such as the lease time. Default: the "
             "DHCP settings of the network."
@@ -124,75 +139,83 @@ class PortGroup(Entity):
     )
 
 
-class Interface(Entity):
+class Interface(NicSettings):
     """A network interface of a VM or a namespace. The interface has one MAC address and is in one network."""
 
-    network: Name = Field(description="The name of the network that the interface is in.")
-    ip: Annotated[tuple[InterfaceAddress, ...], ONE_OR_MANY] = Field(
+    network: Name = key(
+        placeholder="red-web", description="The name of the network that the interface is in."
+    )
+    ip: Annotated[tuple[InterfaceAddress, ...], ONE_OR_MANY] = key(
         (),
+        schema=patterns.either(patterns.any_case("auto"), patterns.PREFIXED),
+        examples=["auto", "10.1.0.11/24", ["10.1.0.11/24", "fd00:1::11/64"]],
         description=(
             "The IP addresses of the interface, each with a prefix length, such as 10.1.0.11/24. Write "
             "'auto' to assign a free address from each subnet of the network. Default: no address."
         ),
     )
-    chosen: tuple[InterfaceAddress, ...] | None = Field(
+    chosen: tuple[InterfaceAddress, ...] | None = key(
         None,
+        schema={"type": "array", "items": patterns.PREFIXED},
         description=(
             "A record of the IP addresses that vswitchctl assigned automatically ('ip: auto'). "
             "vswitchctl maintains this record, so you do not need to write it."
         ),
     )
-    mac: Mac | None = Field(
+    mac: Mac | None = key(
         None,
+        schema=patterns.MAC,
         description=(
             "The MAC address of the interface, in quotes. Default: a stable address that is derived from "
             "the names of the topology, the node and the interface. A VM's interface has the MAC address "
             "of the NIC."
         ),
     )
-    mtu: Mtu | None = Field(
+    mtu: Mtu | None = key(
         None,
         description=(
             "The MTU of the interface in bytes, which must not exceed the MTU of the network. Default: the "
             "MTU of the network."
         ),
     )
-    port_security: StrictBool = Field(
+    port_security: StrictBool = key(
         True,
         description=(
             "If true, the bridge drops packets whose source MAC address or IP address does not belong to "
             "this interface (anti-spoofing). Default: true."
         ),
     )
-    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = Field(
+    allowed: Annotated[tuple[AllowedPair, ...], ONE_OR_MANY] = key(
         (),
         description=(
             "Additional source MAC addresses and IP addresses that port security allows for this "
             "interface. Default: none."
         ),
     )
-    dhcp_server: StrictBool = Field(
+    dhcp_server: StrictBool = key(
         False,
         description=(
             "If true, port security allows the interface to act as a DHCP server or DHCP relay. Default: "
             "false."
         ),
     )
-    router: StrictBool = Field(
+    router: StrictBool = key(
         False,
         description=(
             "If true, port security allows the interface to send router advertisements and redirects. "
             "Default: false."
         ),
     )
-    acls: Annotated[tuple[Name, ...], ONE_OR_MANY] = Field(
+    acls: Annotated[tuple[Name, ...], ONE_OR_MANY] = key(
         (),
+        schema=patterns.NAME,
+        examples=["web", ["web", "closed"]],
         description=(
             "The names of the ACLs of the interface, in the order in which the ACLs are checked. Default: "
             "all traffic is allowed."
         ),
     )
-    bypass: StrictBool = Field(
+    bypass: StrictBool = key(
         False,
         description=(
             "If true, the VM's NIC may be of a type that bypasses the switch, such as PCI passthrough or "
@@ -200,20 +223,20 @@ class Interface(Entity):
         ),
     )
     learn_limit: LearnLimit = LEARN_LIMIT
-    qos: Name | None = Field(
+    qos: Name | None = key(
         None,
         description=(
             "The name of the QoS profile that sets the rate limits of the interface. Default: no limit."
         ),
     )
-    storm: Storm = Field(
+    storm: Storm = key(
         Storm(),
         description=(
             "Storm control limits for the frames that the interface sends. Each limit overrides the same "
             "limit of the network. Default: the limits of the network."
         ),
     )
-    trunk: Literal["all"] | None = Field(
+    trunk: Literal["all"] | None = key(
         None,
         description=(
             "Write 'all' to make the interface a VLAN trunk for all networks of its tenant. Each "
@@ -222,7 +245,7 @@ class Interface(Entity):
             "interface carries only its own network and its declared VLAN interfaces."
         ),
     )
-    dhcp: ClientDhcp | None = Field(
+    dhcp: ClientDhcp | None = key(
         None,
         description=(
             "Additional DHCP settings for this interface, such as a boot file. Default: the DHCP settings "

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Literal
-
-from pydantic import (
-    Field,
-)
+from typing import Annotated, Literal
 
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.value_types import (
     EndText,
     Entity,
@@ -19,12 +16,14 @@ from vswitchctl.model.document.value_types import (
 class Link(Entity):
     """A link connects two nodes, or connects an interface to a bridge."""
 
-    ends: tuple[EndText, EndText] = Field(
+    ends: tuple[EndText, EndText] = key(
+        examples=[["web1:eth0", "br-a"], ["br-a", "br-b"]],
+        placeholder='["web1:eth0", br-a]',
         description=(
             "The two nodes or interfaces that the link connects, each written as 'node' or 'node:interface'."
-        )
+        ),
     )
-    kind: Literal["auto", "veth", "patch", "vxlan", "geneve", "vlan"] = Field(
+    kind: Literal["auto", "veth", "patch", "vxlan", "geneve", "vlan"] = key(
         "auto",
         description=(
             "The type of the link. Use 'veth' or 'patch' on one host, and 'vxlan' or 'geneve' between "
@@ -32,14 +31,14 @@ class Link(Entity):
             "suitable type."
         ),
     )
-    port: UdpPort | None = Field(
+    port: UdpPort | None = key(
         None,
         description=(
             "The UDP port of the tunnel, if the link is a tunnel. Default: 4789 for VXLAN, and 6081 for "
             "Geneve."
         ),
     )
-    cost: int = Field(
+    cost: Annotated[int, Quantity("a link cost")] = key(
         1,
         ge=1,
         le=65535,

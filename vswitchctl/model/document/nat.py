@@ -6,10 +6,13 @@ import re
 from ipaddress import AddressValueError, IPv4Address, summarize_address_range
 from typing import Annotated, Literal, NamedTuple
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict
 
+from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.address_ranges import address_range, bounds
+from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
+from vswitchctl.model.document.value_types import names_joined_vm
 
 MAX_POOL = 256
 """Maximum number of addresses in a pool: each is a flow, and 64,512 connections to one server."""
@@ -66,26 +69,39 @@ class Forward(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    port: Ports = Field(description="The outside port or port range to forward, such as 8080 or '8000-8100'.")
-    to: Annotated[tuple[str, ...], ONE_OR_MANY] = Field(
+    port: Ports = key(
+        schema=patterns.PORT,
+        examples=[8080, "8000-8100"],
+        placeholder="8080",
+        description="The outside port or port range to forward, such as 8080 or '8000-8100'.",
+    )
+    to: Annotated[tuple[str, ...], ONE_OR_MANY] = key(
         min_length=1,
+        since=releases.JOINED_VMS,
+        since_if=names_joined_vm,
+        schema=patterns.TEXT,
+        examples=["web1:80", ["web1", "web2"]],
+        placeholder='"web1:80"',
         description=(
             "The target of the port forward, as 'node', 'node:interface' or NETWORK/DOMAIN. Append ':PORT' "
             "if the target listens on a different port. If you list several targets, the router "
             "distributes the connections among the targets."
         ),
     )
-    protocol: Annotated[Literal["tcp", "udp", "sctp"], ANY_CASE] = Field(
-        "tcp", description="The protocol to forward: tcp, udp or sctp. Default: tcp."
+    protocol: Annotated[Literal["tcp", "udp", "sctp"], ANY_CASE] = key(
+        "tcp",
+        schema=patterns.any_case("tcp", "udp", "sctp"),
+        description="The protocol to forward: tcp, udp or sctp. Default: tcp.",
     )
-    address: OuterAddress | None = Field(
+    address: OuterAddress | None = key(
         None,
+        schema=patterns.IPV4,
         description=(
             "The outside IPv4 address on which the router accepts the connections. Default: the first "
             "address in the router's 'nat' key."
         ),
     )
-    description: str = Field("", description="A free-text comment, which does not affect the network.")
+    description: str = key("", description="A free-text comment, which does not affect the network.")
 
     @property
     def ports(self) -> tuple[int, int]:

@@ -7,12 +7,13 @@ from typing import Annotated
 from pydantic import (
     AfterValidator,
     BeforeValidator,
-    Field,
     WithJsonSchema,
 )
 
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document import patterns
 from vswitchctl.model.document.address_ranges import one_range
+from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.dhcp import DhcpSwitch
 from vswitchctl.model.document.interfaces import PortGroup
 from vswitchctl.model.document.qos import Storm
@@ -61,52 +62,61 @@ class Network(Entity):
     """A layer 2 network that belongs to one tenant."""
 
     tenant: Name
-    subnets: Annotated[tuple[Subnet, ...], ONE_OR_MANY] = Field(
+    subnets: Annotated[tuple[Subnet, ...], ONE_OR_MANY] = key(
         (),
+        schema=patterns.PREFIXED,
+        examples=[["10.1.0.0/24"], ["10.1.0.0/24", "fd00:1::/64"]],
         description=(
             "The IPv4 and IPv6 subnets of the network, such as 10.1.0.0/24. Default: the addresses of "
             "interfaces are not checked against a subnet."
         ),
     )
-    gateway: Annotated[tuple[Address, ...], ONE_OR_MANY] = Field(
+    gateway: Annotated[tuple[Address, ...], ONE_OR_MANY] = key(
         (),
+        schema=patterns.ADDRESS,
+        examples=["10.1.0.1", ["10.1.0.1", "fd00:1::1"]],
         description=(
             "The IP address of the router in each routed subnet, with at most one address per subnet. "
             "Default: the network is not routed."
         ),
     )
-    range: Annotated[tuple[AddressRange, ...], ONE_OR_MANY, AfterValidator(one_range)] = Field(
+    range: Annotated[tuple[AddressRange, ...], ONE_OR_MANY, AfterValidator(one_range)] = key(
         (),
+        schema=patterns.RANGE,
+        examples=["10.1.0.100-10.1.0.199"],
         description=(
             "The address ranges from which 'ip: auto' assigns addresses, such as "
             "10.1.0.100-10.1.0.199. Default: all addresses in the network's subnets."
         ),
     )
-    reserved: Annotated[tuple[AddressRange, ...], ONE_OR_MANY] = Field(
-        (), description="The addresses, ranges and subnets that 'ip: auto' never assigns. Default: none."
+    reserved: Annotated[tuple[AddressRange, ...], ONE_OR_MANY] = key(
+        (),
+        schema=patterns.RANGE,
+        examples=[["10.1.0.2-10.1.0.9", "10.1.0.50"]],
+        description="The addresses, ranges and subnets that 'ip: auto' never assigns. Default: none.",
     )
-    vlan: Vlan | None = Field(
+    vlan: Vlan | None = key(
         None,
         description=(
             "The VLAN ID of the network on links between bridges. Default: vswitchctl assigns a free VLAN "
             "ID and keeps that ID."
         ),
     )
-    vni: Vni | None = Field(
+    vni: Vni | None = key(
         None,
         description=(
             "The virtual network identifier (VNI) of the network in tunnels between hosts. Default: "
             "vswitchctl assigns a free VNI and keeps that VNI."
         ),
     )
-    mtu: Mtu = Field(
+    mtu: Mtu = key(
         1500,
         description=(
             "The MTU of the network in bytes. IPv6 needs at least 1280. Tunnels between hosts can reduce "
             "the MTU. Default: 1500."
         ),
     )
-    mac_ageing: int = Field(
+    mac_ageing: Annotated[int, Quantity("a MAC ageing time", "seconds")] = key(
         MAC_AGEING,
         ge=1,
         le=65535,
@@ -115,29 +125,33 @@ class Network(Entity):
             "seconds without a frame from that address. Default: 300."
         ),
     )
-    storm: Storm = Field(
+    storm: Storm = key(
         Storm(),
         description=(
             "Storm control limits for each interface and each untagged uplink in the network. Default: no "
             "limit."
         ),
     )
-    dhcp: DhcpSwitch = Field(
+    dhcp: DhcpSwitch = key(
         None,
+        accepts_boolean=True,
+        schema=patterns.or_model(patterns.BOOLEAN, "Dhcp"),
+        examples=[True, {"domain": "web.example.org"}],
         description=(
             "Enable the DHCP and DNS service, which gives endpoints their IP addresses and default router, "
             "and resolves their names. Write true, or a mapping of DHCP settings. Default: false."
         ),
     )
-    libvirt: LibvirtName = Field(
+    libvirt: LibvirtName = key(
         None,
+        accepts_boolean=True,
         description=(
             "The name under which vswitchctl defines this network in libvirt. Write true to use the "
             "network's own name. A VM joins the network if a NIC in the VM's XML refers to this name. "
             "Default: the network is not defined in libvirt."
         ),
     )
-    portgroups: dict[Name, PortGroup] = Field(
+    portgroups: dict[Name, PortGroup] = key(
         default_factory=dict,
         description=(
             "The port groups, by name. A port group is a policy for NICs. A NIC selects its group in "

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, TypeGuard
+from collections.abc import Mapping
+from typing import Annotated, Final, Literal, TypeGuard, get_args
 
 from pydantic import (
     AfterValidator,
@@ -15,6 +16,8 @@ from pydantic import (
 )
 
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document import patterns
+from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.hosts import Route
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.qos import Rate, Storm
@@ -45,7 +48,7 @@ UID_MAX = 2**32 - 2
 class Placed(Entity):
     """A node that is on one host."""
 
-    host: Name | None = Field(
+    host: Name | None = key(
         None,
         description=(
             "The host that the node is on. In a topology with several hosts, this key is required for "
@@ -62,14 +65,14 @@ class Bridge(Placed):
     """
 
     kind: Literal["bridge"]
-    datapath: Literal["auto", "system", "netdev"] = Field(
+    datapath: Literal["auto", "system", "netdev"] = key(
         "auto",
         description=(
             "The Open vSwitch datapath: 'system' is the kernel datapath, and 'netdev' is the userspace "
             "datapath. 'auto' selects the kernel datapath if the kernel module is available. Default: auto."
         ),
     )
-    ovsdb: EndpointText | None = Field(
+    ovsdb: EndpointText | None = key(
         None,
         description=(
             "The address of the remote switch's Open vSwitch database, as ssl:ADDRESS:PORT. Without "
@@ -77,21 +80,21 @@ class Bridge(Placed):
             "exist. Default: none."
         ),
     )
-    openflow: EndpointText | None = Field(
+    openflow: EndpointText | None = key(
         None,
         description=(
             "The OpenFlow address of the bridge, as ssl:ADDRESS:PORT. Set this key only for a bridge "
             "on a remote switch. Default: no address, which means that the bridge is local."
         ),
     )
-    address: Address | None = Field(
+    address: Address | None = key(
         None,
         description=(
             "The IP address of the remote switch's tunnel endpoint (VTEP). Default: the remote switch has "
             "no tunnels."
         ),
     )
-    unprotected: StrictBool = Field(
+    unprotected: StrictBool = key(
         False,
         description=(
             "If true, 'ovsdb' and 'openflow' may be unencrypted 'tcp:' addresses. An attacker on the "
@@ -109,8 +112,10 @@ class LinuxBridge(Placed):
     """A Linux bridge carries the untagged frames of one network."""
 
     kind: Literal["linux-bridge"]
-    network: Name = Field(description="The name of the network that the Linux bridge carries.")
-    external: StrictBool = Field(
+    network: Name = key(
+        placeholder="red-web", description="The name of the network that the Linux bridge carries."
+    )
+    external: StrictBool = key(
         False,
         description=(
             "If true, other software such as libvirt manages the Linux bridge. vswitchctl connects links "
@@ -128,24 +133,24 @@ class Namespace(Placed):
 
     kind: Literal["namespace"]
     tenant: Name
-    interfaces: dict[Name, Interface] = Field(
+    interfaces: dict[Name, Interface] = key(
         default_factory=dict, description="The interfaces of the namespace, by device name. Default: none."
     )
-    routes: Annotated[tuple[Route, ...], ONE_OR_MANY] = Field(
+    routes: Annotated[tuple[Route, ...], ONE_OR_MANY] = key(
         (), description="The static routes of the namespace. Default: none."
     )
-    default_route: StrictBool = Field(
+    default_route: StrictBool = key(
         True,
         description=(
             "If true, the namespace gets a default route through the gateway of its network, if the "
             "network has a gateway. Default: true."
         ),
     )
-    movable: StrictBool = Field(
+    movable: StrictBool = key(
         False,
         description="If true, 'vswitchctl migrate' can move the namespace to another host. Default: false.",
     )
-    standalone: StrictBool = Field(
+    standalone: StrictBool = key(
         False,
         description=(
             "If true, vswitchctl keeps this node even when you apply a topology file that omits the "
@@ -163,19 +168,20 @@ class Vm(Placed):
 
     kind: Literal["vm"]
     tenant: Name
-    domain: DomainName = Field(
+    domain: DomainName = key(
+        placeholder="db1",
         description=(
             "The name of the VM's libvirt domain, as shown by 'virsh list --all', or the UUID of the domain."
-        )
+        ),
     )
-    interfaces: dict[NicMac, Interface] = Field(
+    interfaces: dict[NicMac, Interface] = key(
         default_factory=dict,
         description=(
             "The interfaces of the VM. Each key is the MAC address of a NIC, in lower case and in quotes. "
             "Default: none."
         ),
     )
-    standalone: StrictBool = Field(
+    standalone: StrictBool = key(
         False,
         description=(
             "If true, vswitchctl keeps this node even when you apply a topology file that omits the "
@@ -203,14 +209,14 @@ class Tun(Namespace):
     """
 
     kind: Literal["tun"]  # type: ignore[assignment]  # the tag of Node
-    device: str = Field(
+    device: str = key(
         "tun0", min_length=1, max_length=IFNAME_MAX, description="The name of the TUN device. Default: tun0."
     )
-    ip: Annotated[tuple[InterfaceAddress, ...], ONE_OR_MANY] = Field(
+    ip: Annotated[tuple[InterfaceAddress, ...], ONE_OR_MANY] = key(
         (), description="The IP addresses of the TUN device, each with a prefix length. Default: none."
     )
-    mtu: Mtu = Field(1500, description="The MTU of the TUN device in bytes. Default: 1500.")
-    user: int | None = Field(
+    mtu: Mtu = key(1500, description="The MTU of the TUN device in bytes. Default: 1500.")
+    user: Annotated[int | None, Quantity("a numeric user ID")] = key(
         None,
         ge=0,
         le=UID_MAX,
@@ -236,7 +242,7 @@ class Bond(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    mode: Literal["active-backup", "balance-slb", "balance-tcp"] = Field(
+    mode: Literal["active-backup", "balance-slb", "balance-tcp"] = key(
         "active-backup",
         description=(
             "The bond mode. With active-backup, one device carries all traffic. balance-slb distributes "
@@ -244,7 +250,7 @@ class Bond(BaseModel):
             "LACP. Default: active-backup."
         ),
     )
-    lacp: Literal["active", "passive"] | None = Field(
+    lacp: Literal["active", "passive"] | None = key(
         None,
         description=(
             "The LACP mode of the bond: 'active' or 'passive'. Default: 'active' if the bond mode is "
@@ -282,27 +288,30 @@ class Uplink(Placed):
     """
 
     kind: Literal["uplink"]
-    interface: _Devices = Field(
-        description="The name of a network device of the host, or a list of devices that form a bond."
+    interface: _Devices = key(
+        schema=patterns.DEVICES,
+        placeholder="eth1",
+        description="The name of a network device of the host, or a list of devices that form a bond.",
     )
-    bond: Bond = Field(
+    bond: Bond = key(
         Bond(),
         description=(
             "The bond settings, which apply if 'interface' lists several devices. Default: active-backup "
             "without LACP."
         ),
     )
-    network: Name | None = Field(
+    network: Name | None = key(
         None, description="The network that the uplink carries untagged. Set either 'network' or 'trunk'."
     )
-    trunk: dict[Name, Vlan] = Field(
+    trunk: dict[Name, Vlan] = key(
         default_factory=dict,
+        examples=[{"red-web": 101}],
         description=(
             "The networks that use VLAN tags on the uplink. Map each network name to a VLAN ID. Set "
             "either 'network' or 'trunk'."
         ),
     )
-    lan: Name | None = Field(
+    lan: Name | None = key(
         None,
         description=(
             "The name of the physical LAN that the uplink is connected to. Write 'separate' if this is "
@@ -311,21 +320,21 @@ class Uplink(Placed):
         ),
     )
     learn_limit: LearnLimit = LEARN_LIMIT
-    storm: Storm = Field(
+    storm: Storm = key(
         Storm(),
         description=(
             "Storm control limits for the frames that enter through the uplink. Default: the limits of the "
             "uplink's 'network', or no limit for a trunk."
         ),
     )
-    rate: Rate | None = Field(
+    rate: Rate | None = key(
         None,
         description=(
             "The bandwidth of the physical connection that the uplink uses, such as 100mbit. A queue "
             "limits outgoing traffic to this rate. Default: the speed of the device."
         ),
     )
-    shared_with_host: bool = Field(
+    shared_with_host: bool = key(
         False,
         description=(
             "If true, the host shares the uplink's network device with the bridge, so the host's IP "
@@ -347,10 +356,10 @@ class Overlay(Entity):
     """A full mesh of tunnels between the bridges that are linked to this node."""
 
     kind: Literal["overlay"]
-    encapsulation: Literal["vxlan", "geneve"] = Field(
+    encapsulation: Literal["vxlan", "geneve"] = key(
         "vxlan", description="The tunnel protocol: vxlan or geneve. Default: vxlan."
     )
-    port: UdpPort | None = Field(
+    port: UdpPort | None = key(
         None,
         description="The UDP port of the overlay's tunnels. Default: 4789 for VXLAN, and 6081 for Geneve.",
     )
@@ -363,28 +372,29 @@ class Lan(Entity):
     """
 
     kind: Literal["lan"]
-    interface: _Devices | None = Field(
+    interface: _Devices | None = key(
         None,
+        schema=patterns.DEVICES,
         description=(
             "The name of the network device that connects each host to the LAN, or a list of devices that "
             "form a bond."
         ),
     )
-    bond: Bond = Field(
+    bond: Bond = key(
         Bond(),
         description=(
             "The bond settings, which apply if 'interface' lists several devices. Default: active-backup "
             "without LACP."
         ),
     )
-    network: Name | None = Field(
+    network: Name | None = key(
         None,
         description=(
             "The untagged (native) network of this LAN. All uplinks to the LAN inherit this setting. "
             "To override the setting, set the key 'network' or 'trunk' on an uplink."
         ),
     )
-    trunk: dict[Name, Vlan] = Field(
+    trunk: dict[Name, Vlan] = key(
         default_factory=dict,
         description=(
             "The networks that use VLAN tags on the LAN. Map each network name to a VLAN ID. The "
@@ -392,7 +402,7 @@ class Lan(Entity):
             "'trunk'."
         ),
     )
-    shared_with_host: bool = Field(
+    shared_with_host: bool = key(
         False,
         description=(
             "Set this key to true if the hosts also use their NIC on this LAN for their own traffic. "
@@ -408,3 +418,8 @@ Spanning = Overlay | Lan
 Node = Annotated[
     Bridge | LinuxBridge | Namespace | Tun | Vm | Uplink | Overlay | Lan, Field(discriminator="kind")
 ]
+
+NODE_KINDS: Final[Mapping[str, type[BaseModel]]] = {
+    get_args(model.model_fields["kind"].annotation)[0]: model for model in get_args(get_args(Node)[0])
+}
+"""The model of a node for each value of the key `kind`."""

@@ -10,11 +10,12 @@ from pydantic import (
     BaseModel,
     BeforeValidator,
     ConfigDict,
-    Field,
     create_model,
     model_validator,
 )
 
+from vswitchctl.model.document import patterns
+from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.spellings import whole
 from vswitchctl.model.document.value_types import (
     Entity,
@@ -193,16 +194,16 @@ if TYPE_CHECKING:
 
 else:
     # 'in' is a keyword of Python, so no class statement can declare it.
-    def _ways(name: str, kind: Any) -> type[BothWays]:
-        inbound = Field(None, description="The rate limit for traffic to the interface.")
-        outbound = Field(None, description="The rate limit for traffic from the interface.")
+    def _ways(name: str, kind: Any, schema: Mapping[str, Any]) -> type[BothWays]:
+        inbound = key(None, schema=schema, description="The rate limit for traffic to the interface.")
+        outbound = key(None, schema=schema, description="The rate limit for traffic from the interface.")
         keys = {"in": (kind | None, inbound), "out": (kind | None, outbound)}
         return create_model(name, __base__=BothWays, __doc__=BothWays.__doc__, **keys)
 
     RateBothWays, BurstBothWays, PacketsBothWays = (
-        _ways("RateBothWays", Rate),
-        _ways("BurstBothWays", Burst),
-        _ways("PacketsBothWays", PacketRate),
+        _ways("RateBothWays", Rate, patterns.RATE),
+        _ways("BurstBothWays", Burst, patterns.BURST),
+        _ways("PacketsBothWays", PacketRate, patterns.PACKETS),
     )
 
 Rates = Annotated[RateBothWays, _both(_rate)]
@@ -215,19 +216,22 @@ class Storm(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    broadcast: PacketRate | None = Field(
+    broadcast: PacketRate | None = key(
         None,
+        schema=patterns.PACKETS,
         description="The maximum number of broadcast frames per second, such as 100pps. Default: no limit.",
     )
-    multicast: PacketRate | None = Field(
+    multicast: PacketRate | None = key(
         None,
+        schema=patterns.PACKETS,
         description=(
             "The maximum number of multicast frames per second, such as 200pps. Neighbour discovery counts "
             "as multicast, but broadcast does not. Default: no limit."
         ),
     )
-    unknown_unicast: PacketRate | None = Field(
+    unknown_unicast: PacketRate | None = key(
         None,
+        schema=patterns.PACKETS,
         description=(
             "The maximum number of frames per second to MAC addresses that are neither declared nor "
             "learned, such as 100pps. Default: no limit."
@@ -236,7 +240,7 @@ class Storm(BaseModel):
 
     def over(self, default: Storm) -> Storm:
         """These limits, and those of the default where this has none."""
-        given = {key: value for key, value in self if value is not None} if self else None
+        given = {name: value for name, value in self if value is not None} if self else None
         return default.model_copy(update=given) if given else default
 
     def __bool__(self) -> bool:
@@ -249,36 +253,40 @@ class Qos(Entity):
     The direction 'in' is traffic to the interface, and 'out' is traffic from the interface.
     """
 
-    max_rate: Rates | None = Field(
+    max_rate: Rates | None = key(
         None,
+        schema=patterns.or_model(patterns.RATE, "RateBothWays"),
         description=(
             "The maximum rate in bits per second, such as 100mbit. Write one value for both directions, or "
             "{in: ..., out: ...}. Default: no limit."
         ),
     )
-    burst: Bursts | None = Field(
+    burst: Bursts | None = key(
         None,
+        schema=patterns.or_model(patterns.BURST, "BurstBothWays"),
         description=(
             "The amount of data that may be sent in a burst above 'max_rate', such as 1mbit or "
             "64kbyte. Default: the amount that 'max_rate' allows in 0.25 seconds, but at least two "
             "frames."
         ),
     )
-    min_rate: Rate | None = Field(
+    min_rate: Rate | None = key(
         None,
+        schema=patterns.RATE,
         description=(
             "The guaranteed rate at which the interface can send when other interfaces compete for "
             "bandwidth, such as 15mbit. This key needs the kernel datapath. Default: no guarantee."
         ),
     )
-    max_pps: PacketRates | None = Field(
+    max_pps: PacketRates | None = key(
         None,
+        schema=patterns.or_model(patterns.PACKETS, "PacketsBothWays"),
         description=(
             "The maximum number of packets per second, such as 500pps or 2kpps. Write one value for both "
             "directions, or {in: ..., out: ...}. Default: no limit."
         ),
     )
-    mechanism: Literal["meter", "queue", "police"] = Field(
+    mechanism: Literal["meter", "queue", "police"] = key(
         "meter",
         description=(
             "The mechanism that enforces 'max_rate' on traffic to the interface. A 'meter' drops excess "
@@ -286,8 +294,12 @@ class Qos(Entity):
             "is not supported. Default: meter."
         ),
     )
-    dscp: Dscp | None = Field(
+    dscp: Dscp | None = key(
         None,
+        schema=patterns.either(
+            {"enum": list(DSCP)}, patterns.integer(0, 63), {"type": "string", "pattern": r"^\d{1,2}$"}
+        ),
+        examples=["af41", "ef", 10],
         description=(
             "The DSCP value to set on every IP packet that the interface sends: a number from 0 to 63, or "
             "a name such as ef or af41. Default: packets keep their DSCP value."

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import (
-    Field,
-)
-
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
+from vswitchctl.model.document import patterns, releases
+from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
@@ -20,23 +18,31 @@ from vswitchctl.model.document.value_types import (
     Mac,
     Name,
     RouteTarget,
+    names_joined_vm,
 )
 
 
 class RouterRoute(Entity):
     """A static route of a router."""
 
-    to: RouteTarget = Field(
+    to: RouteTarget = key(
+        schema=patterns.ROUTE_TARGET,
+        placeholder="10.2.0.0/24",
+        examples=["default", "::/0"],
         description=(
             "The destination subnet of the route, such as 10.2.0.0/24. The value 'default' stands for "
             "0.0.0.0/0."
-        )
+        ),
     )
-    via: Address = Field(
-        description="The IP address of the next hop, which must be in one of the router's networks."
+    via: Address = key(
+        schema=patterns.ADDRESS,
+        placeholder="10.1.0.1",
+        examples=["192.0.2.1"],
+        description="The IP address of the next hop, which must be in one of the router's networks.",
     )
-    mac: Mac | None = Field(
+    mac: Mac | None = key(
         None,
+        schema=patterns.MAC,
         description=(
             "The MAC address of the next hop, if the next hop is behind an uplink. Default: the daemon "
             "resolves the MAC address with ARP or neighbour discovery."
@@ -51,37 +57,49 @@ class Router(Entity):
     """
 
     tenant: Name
-    networks: Annotated[tuple[Name, ...], ONE_OR_MANY] = Field(
-        description="The names of the networks that the router connects. Each network must have a 'gateway'."
+    networks: Annotated[tuple[Name, ...], ONE_OR_MANY] = key(
+        schema=patterns.NAME,
+        examples=[["red-web", "red-db"]],
+        placeholder="[red-web, red-db]",
+        description="The names of the networks that the router connects. Each network must have a 'gateway'.",
     )
-    connects: Annotated[tuple[Name, ...], ONE_OR_MANY] = Field(
-        (), description="The other tenants whose networks the router may connect to. Default: none."
+    connects: Annotated[tuple[Name, ...], ONE_OR_MANY] = key(
+        (),
+        schema=patterns.NAME,
+        examples=["blue", ["blue", "green"]],
+        description="The other tenants whose networks the router may connect to. Default: none.",
     )
-    routes: Annotated[tuple[RouterRoute, ...], ONE_OR_MANY] = Field(
+    routes: Annotated[tuple[RouterRoute, ...], ONE_OR_MANY] = key(
         (), description="The static routes of the router. Default: none."
     )
-    outside: Name | None = Field(
+    outside: Name | None = key(
         None,
+        since=releases.NAT,
         description=(
             "The name of the network on the outside of the router's NAT. Several routers can share an "
             "outside network. Default: no NAT."
         ),
     )
-    nat: Pool | None = Field(
+    nat: Pool | None = key(
         None,
+        schema=patterns.POOL,
         description=(
             "The router's source NAT address in the outside network. You can also give a pool of "
             "addresses, such as 198.51.100.16/30. Default: no source NAT. Without source NAT, an "
             "interface needs a floating IP to reach the outside network."
         ),
     )
-    floating: dict[OuterAddress, EndText] = Field(
+    floating: dict[OuterAddress, EndText] = key(
         default_factory=dict,
+        since=releases.JOINED_VMS,
+        since_if=names_joined_vm,
+        schema={"type": "object", "propertyNames": patterns.IPV4, "additionalProperties": patterns.TEXT},
+        examples=[{"198.51.100.11": "web1"}],
         description=(
             "The floating IPs (one-to-one NAT), as a mapping from an outside address to a target. Write "
             "the target as 'node', 'node:interface' or NETWORK/DOMAIN. Default: none."
         ),
     )
-    forwards: Annotated[tuple[Forward, ...], ONE_OR_MANY] = Field(
+    forwards: Annotated[tuple[Forward, ...], ONE_OR_MANY] = key(
         (), description="The port forwards from the outside network to interfaces. Default: none."
     )

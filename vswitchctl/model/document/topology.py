@@ -8,7 +8,6 @@ from typing import Annotated, Any, Self
 
 from pydantic import (
     BeforeValidator,
-    Field,
     ValidationInfo,
     field_validator,
     model_validator,
@@ -17,6 +16,7 @@ from pydantic import (
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document import derived_macs
 from vswitchctl.model.document.acl import Group, Rule
+from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.hosts import Host
 from vswitchctl.model.document.interfaces import Interface
@@ -60,7 +60,7 @@ class Expect(Entity):
     `vswitchctl verify` checks these expectations.
     """
 
-    reachable: Annotated[tuple[tuple[EndText, ...], ...], BeforeValidator(_one_group)] = Field(
+    reachable: Annotated[tuple[tuple[EndText, ...], ...], BeforeValidator(_one_group)] = key(
         (),
         description=(
             "A list of groups of endpoints. Endpoints in the same group must be able to reach each "
@@ -102,43 +102,43 @@ def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network
 class Topology(Entity):
     """A topology: the hosts, networks, nodes, links, routers and policy of a virtual network."""
 
-    name: Name
-    hosts: dict[Name, Host] = Field(default_factory=dict)
-    tenants: dict[Name, Tenant] = Field(default_factory=dict)
-    networks: dict[Name, Network] = Field(
+    name: Name = key(placeholder="my-network")
+    hosts: dict[Name, Host] = key(default_factory=dict)
+    tenants: dict[Name, Tenant] = key(default_factory=dict)
+    networks: dict[Name, Network] = key(
         default_factory=dict, description="The layer 2 networks, by name. Default: none."
     )
-    nodes: dict[Name, Node] = Field(
+    nodes: dict[Name, Node] = key(
         default_factory=dict,
         description=(
             "The nodes, by name: bridges, VMs, namespaces, uplinks, LANs and overlays. Default: none."
         ),
     )
-    links: Annotated[tuple[Link, ...], ONE_OR_MANY] = Field(
+    links: Annotated[tuple[Link, ...], ONE_OR_MANY] = key(
         (),
         description=(
             "The links between nodes. Default: links are created only from the node keys 'bridge' and "
             "'hosts'."
         ),
     )
-    qos: dict[Name, Qos] = Field(
+    qos: dict[Name, Qos] = key(
         default_factory=dict, description="The QoS profiles (rate limits), by name. Default: none."
     )
-    groups: dict[Name, Group] = Field(
+    groups: dict[Name, Group] = key(
         default_factory=dict,
         description=(
             "The groups of endpoints or addresses that ACL rules can refer to, by name. Default: none."
         ),
     )
-    acls: dict[Name, Annotated[tuple[Rule, ...], ONE_OR_MANY]] = Field(
+    acls: dict[Name, Annotated[tuple[Rule, ...], ONE_OR_MANY]] = key(
         default_factory=dict,
         description="The access control lists (ACLs), by name. Each ACL is a list of rules. Default: none.",
     )
-    routers: dict[Name, Router] = Field(
+    routers: dict[Name, Router] = key(
         default_factory=dict,
         description="The routers, by name. Default: no traffic is routed between networks.",
     )
-    expect: Expect | None = Field(
+    expect: Expect | None = key(
         None,
         description=(
             "The connectivity that 'vswitchctl verify' must confirm. Default: the command runs only "

@@ -15,6 +15,7 @@ from pydantic import (
 
 from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.address_ranges import address_range
+from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.spellings import (
     address,
@@ -91,12 +92,13 @@ EndpointText = Annotated[str, AfterValidator(_endpoint)]
 AllowedAddresses = Annotated[str, AfterValidator(allowed_addresses)]
 AddressRange = Annotated[str, BeforeValidator(address_range)]
 RouteTarget = Annotated[str, AfterValidator(route_target)]
-Vlan = Annotated[int, Field(ge=VLAN_MIN, le=VLAN_MAX)]
-Vni = Annotated[int, Field(ge=VNI_MIN, le=VNI_MAX)]
-UdpPort = Annotated[int, Field(ge=1, le=65535)]
-Mtu = Annotated[int, Field(ge=MTU_MIN, le=MTU_MAX)]
+Vlan = Annotated[int, Field(ge=VLAN_MIN, le=VLAN_MAX), Quantity("a VLAN tag")]
+Vni = Annotated[int, Field(ge=VNI_MIN, le=VNI_MAX), Quantity("a VNI")]
+UdpPort = Annotated[int, Field(ge=1, le=65535), Quantity("a UDP port")]
+Mtu = Annotated[int, Field(ge=MTU_MIN, le=MTU_MAX), Quantity("an MTU")]
 LearnLimit = Annotated[
     int,
+    Quantity("a limit", "learned MAC addresses per port"),
     Field(
         ge=0,
         le=65535,
@@ -111,9 +113,14 @@ EndText = Annotated[
 ]
 
 
+def names_joined_vm(text: str) -> bool:
+    """Return whether the name of an endpoint has the form NETWORK/DOMAIN. A node's name never has a slash."""
+    return "/" in text
+
+
 class Entity(BaseModel):
     """What every part of a document shares: strict keys, frozen, an optional description."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=False)
 
-    description: str = Field("", description="A free-text comment, which does not affect the network.")
+    description: str = key("", description="A free-text comment, which does not affect the network.")

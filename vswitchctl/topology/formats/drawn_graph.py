@@ -6,11 +6,11 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.foreign_attributes import or_import
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
-from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.nearest import nearest
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def is_foreign(graph: AttributedGraph, source: Source) -> bool:
         return True
     kinds = {str(attributes.get("kind", "")) for attributes in graph.vertices.values()}
     # A misspelt kind is reported by the model.
-    if kinds and not any(nearest(kind, NODES, _SLIP) for kind in kinds if kind):
+    if kinds and not any(nearest(kind, NODE_KINDS, _SLIP) for kind in kinds if kind):
         line = next(iter(graph.vertices.places.values())).line
         message = "the graph is not a vswitchctl topology, because no node has a valid 'kind' attribute"
         source.error(

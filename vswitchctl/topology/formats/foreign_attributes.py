@@ -7,10 +7,11 @@ import shlex
 from pathlib import PurePath
 from typing import Final
 
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Link
 from vswitchctl.topology.formats.naming import as_name
 from vswitchctl.topology.loading.marked_data import Place, Source, shown
-from vswitchctl.topology.loading.unknown_keys import NODES, short_keys
+from vswitchctl.topology.loading.unknown_keys import short_keys
 from vswitchctl.topology.nearest import nearest
 
 DRAWING: Final = frozenset(
@@ -72,7 +73,7 @@ _KEYS: Final = {
             "name",
             "interface",
             *SHORT,
-            *(key for node in NODES.values() for key in (*node.model_fields, *short_keys(node))),
+            *(key for node in NODE_KINDS.values() for key in (*node.model_fields, *short_keys(node))),
         )
     ),
     "links": frozenset((ORDER, "interface", *Link.model_fields)),

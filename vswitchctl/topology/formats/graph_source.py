@@ -12,6 +12,9 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.model.document.declaration import declared_keys
+from vswitchctl.model.document.nodes import NODE_KINDS
+from vswitchctl.model.topology import Link, Topology
 from vswitchctl.topology.formats.drawn_graph import apply_defaults, is_foreign, warn_of_drawn, without_repeats
 from vswitchctl.topology.formats.foreign_attributes import (
     DRAWING,
@@ -36,26 +39,11 @@ from vswitchctl.topology.loading.marked_data import (
 )
 
 NESTED: Final = frozenset(
-    (
-        "interfaces",
-        "interface",
-        "bond",
-        "routes",
-        "trunk",
-        "hosts",
-        "tenants",
-        "networks",
-        "qos",
-        "expect",
-        "subnets",
-        "ip",
-        "ends",
-        "acls",
-        "groups",
-        "storm",
-        "routers",
-    )
-)
+    name
+    for model in (Topology, Link, *NODE_KINDS.values())
+    for name, declared in declared_keys(model).items()
+    if (declared.containers or declared.models) and name not in ("nodes", "links")
+) | {"subnets"}
 """Attributes that hold lists or mappings; as a text (GraphML has scalars only) they are JSON."""
 
 

@@ -8,18 +8,10 @@ from typing import Any, Final
 
 from pydantic_core import ErrorDetails
 
-from vswitchctl.model.document.acl import MOST_LINES
-from vswitchctl.model.topology import (
-    MTU_MAX,
-    MTU_MIN,
-    UID_MAX,
-    VLAN_MAX,
-    VLAN_MIN,
-    VNI_MAX,
-    VNI_MIN,
-)
+from vswitchctl.model.document.nodes import NODE_KINDS
+from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.loading.unknown_keys import NODES, unknown_key_remedy
+from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
 from vswitchctl.topology.nearest import nearest, one_of
 
 Words = tuple[str, str, Path]
@@ -34,20 +26,6 @@ KINDS: Final[tuple[tuple[type, str], ...]] = (
     (list, "a list"),
     (tuple, "a list"),
 )
-
-_RANGES: Final = {
-    "vlan": f"use a VLAN tag from {VLAN_MIN} to {VLAN_MAX}",
-    "trunk": f"use a VLAN tag from {VLAN_MIN} to {VLAN_MAX}",
-    "vni": f"use a VNI from {VNI_MIN} to {VNI_MAX}",
-    "port": "use a UDP port from 1 to 65535",
-    "user": f"use a numeric user ID from 0 to {UID_MAX}",
-    "mtu": f"use an MTU from {MTU_MIN} to {MTU_MAX}",
-    "cost": "use a link cost from 1 to 65535",
-    "mac_ageing": "use a MAC ageing time from 1 to 65535 seconds",
-    "learn_limit": "use a limit from 0 to 65535 learned MAC addresses per port",
-    "icmp_type": "use an ICMP type from 0 to 255",
-    "rate": f"use a log rate from 1 to {MOST_LINES} lines per second",
-}
 
 
 def kind_of(value: Any) -> str:
@@ -67,21 +45,10 @@ def _extra(details: ErrorDetails) -> Words:
     return f"unknown key {shown(str(key))}", unknown_key_remedy(tuple(above), str(key)), ()
 
 
-_EXAMPLES: Final = {
-    "tenant": "tenant: red",
-    "domain": "domain: db1",
-    "network": "network: red-web",
-    "networks": "networks: [red-web, red-db]",
-    "interface": "interface: eth1",
-    "ends": 'ends: ["web1:eth0", br-a]',
-    "to": "to: 10.2.0.0/24",
-    "via": "via: 10.1.0.1",
-    "name": "name: my-network",
-    "direction": "direction: in",
-    "action": "action: allow",
-    "port": "port: 8080",
-}
-_FORWARD_TO = 'to: "web1:80"'
+def _example(loc: Path) -> str:
+    """Return the key at an error location with a sample value, such as 'port: 8080'."""
+    keys = declarations_at(loc).keys
+    return f"{loc[-1]}: {keys[0].options.placeholder if keys else '...'}"
 
 
 def _missing(details: ErrorDetails) -> Words:
@@ -92,9 +59,7 @@ def _missing(details: ErrorDetails) -> Words:
             'list both endpoints, as in ends: ["web1:eth0", br-a]',
             (),
         )
-    example = _EXAMPLES.get(key, f"{key}: ...")
-    if key == "to" and "forwards" in details["loc"]:
-        example = _FORWARD_TO
+    example = _example(details["loc"])
     return f"key {shown(key)} is missing", f"add the key, as in '{example}'", ()
 
 
@@ -141,7 +106,7 @@ def _too_long(details: ErrorDetails) -> Words:
 
 def _too_short(details: ErrorDetails) -> Words:
     needed = details.get("ctx", {}).get("min_length")
-    example = f", for example {_FORWARD_TO}" if details["loc"][-1] == "to" else ""
+    example = f", for example {_example(details['loc'])}" if details["loc"][-1] == "to" else ""
     key, count = _last_key(details), details.get("ctx", {}).get("actual_length")
     if count == 1:
         return f"key {key} has 1 entry, but the minimum is {needed}", f"add an entry{example}", ()
@@ -176,7 +141,8 @@ def _not_boolean(details: ErrorDetails) -> Words:
 
 
 def _range(loc: tuple[str | int, ...]) -> str:
-    return next((_RANGES[step] for step in reversed(loc) if isinstance(step, str) and step in _RANGES), "")
+    ranges = (declared.describe_range() for declared in declarations_at(loc).keys)
+    return next((f"use {text}" for text in ranges if text), "")
 
 
 def _out_of_range(details: ErrorDetails) -> Words:
@@ -235,10 +201,10 @@ def _kind_unknown(details: ErrorDetails) -> Words:
     if not isinstance(tag, str):
         return (
             f"the value of 'kind' must be a string, but found {kind_of(tag)}",
-            f"the kinds are {', '.join(NODES)}",
+            f"the kinds are {', '.join(NODE_KINDS)}",
             ("kind",),
         )
-    return f"unknown kind {shown(tag)}", one_of(tag, tuple(NODES), "the kinds are"), ("kind",)
+    return f"unknown kind {shown(tag)}", one_of(tag, tuple(NODE_KINDS), "the kinds are"), ("kind",)
 
 
 def _kind_missing(details: ErrorDetails) -> Words:
@@ -246,7 +212,7 @@ def _kind_missing(details: ErrorDetails) -> Words:
     misspelt = nearest("kind", node) if isinstance(node, Mapping) else None
     if misspelt is not None:
         return f"unknown key {shown(misspelt)}", "did you mean 'kind'?", (misspelt,)
-    first, *others = NODES
+    first, *others = NODE_KINDS
     return (
         "key 'kind' is missing",
         f"add 'kind: {first}', or use one of the other kinds: {', '.join(others)}",

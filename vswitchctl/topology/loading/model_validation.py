@@ -14,10 +14,12 @@ from typing import Any, Final, cast
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
-from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
+from vswitchctl.model.document.declaration import declared_keys, nested_models
+from vswitchctl.model.document.nodes import NODE_KINDS
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
 from vswitchctl.topology.loading.error_messages import in_words, kind_of
+from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import (
     MarkedDict,
     MarkedList,
@@ -27,19 +29,19 @@ from vswitchctl.topology.loading.marked_data import (
     place_of,
     shown,
 )
-from vswitchctl.topology.loading.unknown_keys import NODES, keys_at
+from vswitchctl.topology.loading.unknown_keys import keys_at
 from vswitchctl.topology.nearest import nearest
 
-BOOLEANS: Final = {
-    model: frozenset(name for name, field in model.model_fields.items() if field.annotation is bool)
-    for model in (Interface, Namespace, PortGroup, Rule)
-}
-"""Boolean keys of each model."""
 BOOLEAN_KEYS: Final = frozenset(
-    ("external", "unprotected", "shared_with_host", "log", "dhcp", "libvirt")
-).union(*BOOLEANS.values())
-"""All boolean keys."""
-NAMED_SECTIONS: Final = ("hosts", "tenants", "networks", "nodes", "qos", "groups", "acls", "routers")
+    name
+    for model in nested_models(Topology)
+    for name, declared in declared_keys(model).items()
+    if declared.accepts_boolean
+)
+"""The names of all keys that accept true and false."""
+NAMED_SECTIONS: Final = tuple(
+    name for name, declared in declared_keys(Topology).items() if dict in declared.containers
+)
 EXTENSION: Final = "x-"
 """Start of top-level keys that are no part of the topology, as in Compose files: a place for YAML anchors."""
 
@@ -173,27 +175,8 @@ def _is_unknown(path: Path, data: MarkedDict) -> bool:
 
 
 def _may_be_boolean(path: Path) -> bool:
-    """Whether a path is a boolean key of an interface, node or rule."""
-    match path:
-        case ("nodes", _, "interfaces", _, str(key)):
-            return key in BOOLEANS[Interface]
-        case ("networks", _, "portgroups", _, str(key)):
-            return key in BOOLEANS[PortGroup]
-        case (
-            (*_, "dhcp", "default_route")
-            | ("nodes", _, "external" | "unprotected" | "shared_with_host")
-            | (
-                "networks",
-                _,
-                "dhcp" | "libvirt",
-            )
-        ):
-            return True
-        case ("nodes", _, str(key)):
-            return key in BOOLEANS[Namespace]
-        case ("acls", _, int(), str(key)) | ("acls", _, str(key)):
-            return key == "log" or key in BOOLEANS[Rule]
-    return False
+    """Return whether the key at a path in the file accepts true and false."""
+    return any(declared.accepts_boolean for declared in declarations_at(path, has_kind=False).keys)
 
 
 def _document_path(details: ErrorDetails, data: Any) -> Path:
@@ -247,10 +230,10 @@ def _rest_of_node(
 ) -> list[Finding]:
     """Other errors of a node with a misspelt key 'kind'."""
     kind = str(details["input"][misspelt])
-    if kind not in NODES:
+    if kind not in NODE_KINDS:
         return []
     try:
-        NODES[kind].model_validate({**_without(details["input"], {(misspelt,)}), "kind": kind})
+        NODE_KINDS[kind].model_validate({**_without(details["input"], {(misspelt,)}), "kind": kind})
     except ValidationError as error:
         inside = error.errors(include_url=False)
         located = ({**one, "loc": (*details["loc"], kind, *one["loc"])} for one in inside)

@@ -7,62 +7,19 @@ from typing import Final
 
 from pydantic import BaseModel
 
-from vswitchctl.model.document.acl import Log, Peer, Rule
-from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp, DhcpRoute
-from vswitchctl.model.document.nat import Forward
-from vswitchctl.model.document.qos import RateBothWays, Storm
+from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import (
-    AllowedPair,
-    Bond,
-    Bridge,
-    Expect,
     Group,
-    Host,
     Interface,
     Lan,
-    Link,
-    LinuxBridge,
-    Namespace,
     Network,
     Overlay,
     PortGroup,
-    Qos,
-    Route,
-    Router,
-    RouterRoute,
-    Tenant,
-    Topology,
-    Tun,
-    Uplink,
-    Vm,
 )
+from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import nearest
-
-NODES: Final[Mapping[str, type[BaseModel]]] = {
-    "bridge": Bridge,
-    "linux-bridge": LinuxBridge,
-    "namespace": Namespace,
-    "tun": Tun,
-    "vm": Vm,
-    "uplink": Uplink,
-    "overlay": Overlay,
-    "lan": Lan,
-}
-
-_ENTRIES: Final[Mapping[str, type[BaseModel]]] = {
-    "hosts": Host,
-    "tenants": Tenant,
-    "networks": Network,
-    "links": Link,
-    "qos": Qos,
-    "groups": Group,
-    "routers": Router,
-}
-"""The model of each section whose entries are all of one kind."""
-
-_INSIDE: Final[Mapping[str, type[BaseModel]]] = {"storm": Storm, "bond": Bond}
-"""The models of keys inside a node."""
 
 _DNS_SERVERS: Final = (
     "list the upstream DNS servers under 'resolvers', because the network's DHCP service also acts as the "
@@ -107,7 +64,7 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
         "'nat'"
     ),
     (Group, "tenant"): "remove the key, because a group belongs to the tenant of its members",
-    **{(model, "hosts"): _NODE_HOSTS for model in NODES.values() if "host" in model.model_fields},
+    **{(model, "hosts"): _NODE_HOSTS for model in NODE_KINDS.values() if "host" in model.model_fields},
 }
 """Remedies for keys that users expect from other programs, or write in the wrong place."""
 
@@ -125,7 +82,7 @@ def short_keys(model: type[BaseModel]) -> tuple[str, ...]:
     """Return the keys that a file may have in addition to the model's fields. See `short_forms`."""
     if model in (Lan, Overlay):
         return "hosts", "bridge_prefix", "bridge"
-    return ("bridge",) if model is Interface or model in NODES.values() else ()
+    return ("bridge",) if model is Interface or model in NODE_KINDS.values() else ()
 
 
 def unknown_key_remedy(loc: Path, key: str) -> str:
@@ -139,63 +96,5 @@ def unknown_key_remedy(loc: Path, key: str) -> str:
 
 
 def _model_at(loc: Path) -> type[BaseModel] | None:
-    model: type[BaseModel] | None = None
-    match loc:
-        case ():
-            model = Topology
-        case (str(section), _) if section in _ENTRIES:
-            model = _ENTRIES[section]
-        case ("networks", _, *inside):
-            model = _of_network(tuple(inside))
-        case ("qos", _, "max_rate" | "burst" | "max_pps"):
-            model = RateBothWays
-        case ("routers", _, "routes" | "forwards" as key, _):
-            model = RouterRoute if key == "routes" else Forward
-        case ("hosts", _, "routes", _):
-            model = Route
-        case ("nodes", _, *inside):
-            model = _of_node(tuple(inside))
-        case ("acls", _, _):
-            model = Rule
-        case ("acls", _, _, "from" | "to"):
-            model = Peer
-        case ("acls", _, _, "log"):
-            model = Log
-        case ("expect",):
-            model = Expect
-    return model
-
-
-def _of_network(inside: Path) -> type[BaseModel] | None:
-    """Return the model at a path inside a network."""
-    match inside:
-        case ("storm",) | ("portgroups", _, "storm"):
-            return Storm
-        case ("portgroups", _):
-            return PortGroup
-        case ("portgroups", _, "allowed", _):
-            return AllowedPair
-        case ("dhcp",) | ("portgroups", _, "dhcp"):
-            return Dhcp if len(inside) == 1 else ClientDhcp
-        case ("dhcp", "routes", _):
-            return DhcpRoute
-    return None
-
-
-def _of_node(inside: Path) -> type[BaseModel] | None:
-    """Return the model at a path inside a node. The path begins with the node's kind."""
-    model: type[BaseModel] | None = None
-    match inside:
-        case (_, "interfaces", _):
-            model = Interface
-        case (*_, "storm" | "bond" as key):
-            model = _INSIDE[key]
-        case (_, "interfaces", _, "allowed", _):
-            model = AllowedPair
-        case (_, "interfaces", _, "dhcp"):
-            model = ClientDhcp
-        case (_, "routes", _):
-            model = Route
-        case (str(kind),):
-            model = NODES.get(kind)
-    return model
+    models = declarations_at(loc).models
+    return models[0] if len(models) == 1 else None

@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, shown
-from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, Origin, copy_of, is_name
 
 KEY: Final = "bridge"
@@ -98,7 +98,7 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
         keys = NodeKeys(
             of_node, {interface: resolved(key) for interface, key in written.of_interfaces.items()}
         )
-        if not is_name(name) or node.get("kind") not in tuple(NODES):
+        if not is_name(name) or node.get("kind") not in tuple(NODE_KINDS):
             expansion.omit_link()  # The shape check reports the node.
         elif node["kind"] in ENDPOINT_KINDS:
             _link_interfaces(expansion, name, node.get("interfaces"), keys, links)

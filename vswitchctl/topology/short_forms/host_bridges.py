@@ -7,11 +7,11 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
 
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
-from vswitchctl.topology.loading.unknown_keys import NODES
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.short_forms.bridge_keys import BRIDGE_KINDS, BridgeKey, NodeKeys
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin, is_name
@@ -116,7 +116,7 @@ class HostBridges:
             return self._full_names[name]
         if name in expansion.data["nodes"]:
             kind = self._nodes[name].get("kind") if name in self._nodes else None
-            if kind in tuple(NODES):
+            if kind in tuple(NODE_KINDS):
                 remedy = self._suggest("") or "use the name of a node that has 'kind: bridge'"
                 expansion.report(
                     key.origin, f"{shown(name)} is a node of kind '{kind}', not a bridge", remedy

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from vswitchctl.topology.loading.unknown_keys import NODES
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.short_forms.host_bridges import MAX_PREFIX_LENGTH, SPANNING_KINDS
 from vswitchctl.topology.short_forms.name_lists import ALL
 
@@ -54,7 +54,7 @@ def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
             if not definition["required"]:
                 del definition["required"]
     definitions["Interface"]["properties"]["bridge"] = _key("Bridge", _INTERFACE_BRIDGE, name, _NULL)
-    for kind, model in NODES.items():
+    for kind, model in NODE_KINDS.items():
         keys = definitions[model.__name__]["properties"]
         keys["bridge"] = _key("Bridge", _NODE_BRIDGE, name, _NULL)
         if kind in SPANNING_KINDS:

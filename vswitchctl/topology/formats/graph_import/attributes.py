@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.formats.foreign_attributes import ORDER, SHORT
 from vswitchctl.topology.formats.graph_import.costs import WEIGHTS, weights
@@ -15,7 +16,6 @@ from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, s
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import Edge
 from vswitchctl.topology.loading.marked_data import MarkedDict
-from vswitchctl.topology.loading.unknown_keys import NODES
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")
 """Attributes, in small letters, with the displayed text of a node or a link."""
@@ -30,7 +30,7 @@ _REQUIRED: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "netw
 def is_own(attributes: MarkedDict) -> bool:
     """Whether a node is one of vswitchctl: it has a kind, with the keys that this requires."""
     kind = attributes.get("kind")
-    return isinstance(kind, str) and kind in NODES and _REQUIRED.get(kind, "kind") in attributes
+    return isinstance(kind, str) and kind in NODE_KINDS and _REQUIRED.get(kind, "kind") in attributes
 
 
 def label_of(attributes: MarkedDict, keys: Sequence[str] = LABELS) -> str:
@@ -56,7 +56,11 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
     host = not own and says_host(attributes)
     if own:
         kind = attributes["kind"]
-        known = {"name", *NODES[kind].model_fields, *((*SHORT, "interface") if kind == "namespace" else ())}
+        known = {
+            "name",
+            *NODE_KINDS[kind].model_fields,
+            *((*SHORT, "interface") if kind == "namespace" else ()),
+        }
     else:
         known = {"description"}
         node.put("kind", "namespace" if host else "bridge", attributes.place)

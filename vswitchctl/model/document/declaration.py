@@ -1,0 +1,134 @@
+"""Declare a key of the topology file with `key()`, and read the declarations of a model.
+
+The storage of a key, its JSON Schema, its reference page, its error messages and the refusal of older hosts
+all follow from the declaration. See docs/design/topology-keys.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Any, Literal, get_args, get_origin
+
+from pydantic import BaseModel, Field
+from pydantic.fields import FieldInfo
+
+from vswitchctl.model.document.releases import Release
+from vswitchctl.model.document.spellings import ONE_OR_MANY
+
+Model = type[BaseModel]
+
+
+@dataclass(frozen=True)
+class Quantity:
+    """The words for a number in an error message, such as 'an MTU'. Add it to a type with `Annotated`."""
+
+    noun: str = "a number"
+    unit: str = ""
+
+
+@dataclass(frozen=True, eq=False)
+class KeyOptions:
+    """The arguments of `key()` that pydantic does not use."""
+
+    since: Release | None = None
+    since_if: Callable[[Any], bool] | None = None
+    refers_to_endpoint: bool = False
+    accepts_boolean: bool = False
+    schema: Mapping[str, Any] | None = None
+    examples: Sequence[Any] = ()
+    placeholder: str = "..."
+
+
+def key(
+    default: Any = ...,
+    *,
+    since: str | Release | None = None,
+    since_if: Callable[[Any], bool] | None = None,
+    refers_to_endpoint: bool = False,
+    accepts_boolean: bool = False,
+    schema: Mapping[str, Any] | None = None,
+    examples: Sequence[Any] = (),
+    placeholder: str = "...",
+    **field_arguments: Any,
+) -> Any:
+    """Declare a key of the topology file.
+
+    Args:
+        default: The value of the key if the file omits it. A key without a default is required.
+        since: The release that introduced the key. Every key that is newer than release 0.2.0 needs it.
+        since_if: A test that selects the values which need `since`, if older releases accept other values.
+            The test receives each item of a list or mapping separately.
+        refers_to_endpoint: True if the value is 'node' or 'node:interface', or a list of such names. The
+            endpoint must then exist, and its node cannot be removed.
+        accepts_boolean: True if a validator converts `true` and `false` to the type of the key.
+        schema: The JSON Schema of the values that the key's validators accept. For a list with
+            `ONE_OR_MANY`, give the schema of one item.
+        examples: The examples for editors and for the reference page.
+        placeholder: The value that an error message suggests if a required key is missing.
+        **field_arguments: The arguments for pydantic's `Field`, such as `description`, `ge` and `le`.
+    """
+    release = Release(since) if isinstance(since, str) else since
+    if release is not None and release.needed_to_read and since_if is None:
+        # An older daemon refuses an API request with an unknown key, even if the key has its default value.
+        unused = field_arguments["default_factory"]() if "default_factory" in field_arguments else default
+        field_arguments["exclude_if"] = lambda value: value == unused
+    field: Any = Field(default, **field_arguments)
+    field.metadata.append(
+        KeyOptions(release, since_if, refers_to_endpoint, accepts_boolean, schema, examples, placeholder)
+    )
+    return field
+
+
+class DeclaredKey:
+    """The declaration of one key, together with the facts that follow from the key's type.
+
+    `containers` lists the mappings and lists around each value, from the outside inwards. `models` lists the
+    models that a value can have. For `dict[Name, tuple[Rule, ...]]`, they are `(dict, tuple)` and `(Rule,)`.
+    """
+
+    def __init__(self, name: str, field: FieldInfo) -> None:
+        parts = self._parts = (*_flatten_type(field.annotation), *field.metadata)
+        self.name = name
+        self.default = field.get_default(call_default_factory=True)
+        self.options = next((part for part in parts if isinstance(part, KeyOptions)), KeyOptions())
+        self.containers = tuple(part for part in parts if part is dict or part is tuple)
+        self.models = tuple(part for part in parts if isinstance(part, type) and issubclass(part, BaseModel))
+        self.accepts_boolean = bool in parts or self.options.accepts_boolean
+        self.accepts_single_item = ONE_OR_MANY in field.metadata
+
+    def describe_range(self) -> str:
+        """Return a text such as 'an MTU from 68 to 65535', or an empty string if the key has no range."""
+        lowest, highest = (
+            next((getattr(part, bound) for part in self._parts if hasattr(part, bound)), None)
+            for bound in ("ge", "le")
+        )
+        if lowest is None or highest is None:
+            return ""
+        quantity = next((part for part in self._parts if isinstance(part, Quantity)), Quantity())
+        return f"{quantity.noun} from {lowest} to {highest} {quantity.unit}".rstrip()
+
+
+def _flatten_type(annotation: Any) -> Iterator[Any]:
+    """Yield the classes, validators and constraints of a type, from the outside inwards."""
+    origin = get_origin(annotation)
+    if isinstance(annotation, FieldInfo):
+        yield from annotation.metadata
+    elif origin is not Literal:
+        yield origin or annotation
+        for argument in get_args(annotation):
+            yield from _flatten_type(argument)
+
+
+@cache
+def declared_keys(model: Model) -> Mapping[str, DeclaredKey]:
+    """Return the keys of a model by name, in the order of their declaration."""
+    return {name: DeclaredKey(name, field) for name, field in model.model_fields.items()}
+
+
+@cache
+def nested_models(model: Model) -> tuple[Model, ...]:
+    """Return a model and all models that it contains, at any depth."""
+    children = (child for declared in declared_keys(model).values() for child in declared.models)
+    return tuple(dict.fromkeys((model, *(nested for child in children for nested in nested_models(child)))))

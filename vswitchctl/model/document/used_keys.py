@@ -1,0 +1,86 @@
+"""Search a document for the keys that need a certain release, and for the keys that refer to endpoints.
+
+Both searches skip the parts of a document whose models declare no such key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cache
+from operator import attrgetter
+from typing import Any, Literal
+
+from pydantic import BaseModel
+
+from vswitchctl.model.document.declaration import DeclaredKey, Model, declared_keys
+from vswitchctl.model.document.releases import Release
+
+KeyPath = tuple[str | int, ...]
+
+
+def required_releases(part: object) -> dict[Release, set[str]]:
+    """Return the releases that a part of a document needs, each with the names of the keys that need it.
+
+    The part may be a topology, a single entity, or a tuple or mapping of entities.
+    """
+    releases: dict[Release, set[str]] = {}
+    for release, name in _find_releases(_unpack([part])):
+        releases.setdefault(release, set()).add(name)
+    return releases
+
+
+def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
+    """Examine one key of all entities at a time, which avoids a function call for each entity."""
+    for model in set(map(type, entities)):
+        instances = [entity for entity in entities if type(entity) is model]
+        for declared in _keys_leading_to(model, "since") if issubclass(model, BaseModel) else ():
+            default, options = declared.default, declared.options
+            values = [value for value in map(attrgetter(declared.name), instances) if value is not default]
+            items = _unpack(values) if declared.containers else values
+            uses = (
+                map(options.since_if, items) if options.since_if else (value != default for value in values)
+            )
+            if options.since is not None and any(uses):
+                yield options.since, declared.name
+            if declared.models:
+                yield from _find_releases(items)
+
+
+def _unpack(values: Iterable[Any]) -> list[Any]:
+    """Return the values, with each tuple and mapping replaced by its items."""
+    items = []
+    for value in values:
+        if isinstance(value, (dict, tuple)):
+            items += _unpack(value.values() if isinstance(value, dict) else value)
+        else:
+            items.append(value)
+    return items
+
+
+def endpoint_references(entity: BaseModel, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
+    """Yield the path and the value of each key that is declared with `refers_to_endpoint`."""
+    for declared in _keys_leading_to(type(entity), "refers_to_endpoint"):
+        for item_path, item in _items_with_paths(getattr(entity, declared.name), (*path, declared.name)):
+            if isinstance(item, BaseModel):
+                yield from endpoint_references(item, item_path)
+            elif item and declared.options.refers_to_endpoint:
+                yield item_path, item
+
+
+def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]]:
+    if isinstance(value, (dict, tuple)):
+        for step, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _items_with_paths(item, (*path, step))
+    else:
+        yield path, value
+
+
+@cache
+def _keys_leading_to(model: Model, option: Literal["since", "refers_to_endpoint"]) -> tuple[DeclaredKey, ...]:
+    """Return the keys of a model that have the option, or that contain a key with the option."""
+    return tuple(
+        declared
+        for declared in declared_keys(model).values()
+        if getattr(declared.options, option)
+        or any(_keys_leading_to(child, option) for child in declared.models)
+    )
