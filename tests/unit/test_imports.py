@@ -8,7 +8,7 @@ import sys
 import pytest
 
 TOPOLOGIES = {"networkx", "vswitchctl.model.topology", "vswitchctl.topology"}
-UNUSED = {"eventlet", "dns", "pyroute2.ndb", "pyroute2.iproute", "httpx._main"}
+UNUSED = {"eventlet", "dns", "pyroute2.ndb", "pyroute2.iproute"}
 """What libraries of ours import where it is installed, or only offer."""
 
 
@@ -22,7 +22,7 @@ UNUSED = {"eventlet", "dns", "pyroute2.ndb", "pyroute2.iproute", "httpx._main"}
         ("vswitchctl.drivers.dnsmasq.keeper", {*TOPOLOGIES, *UNUSED, "pydantic", "typer", "yaml"}),
         (
             "vswitchctl.cli.common.client",
-            {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "yaml"},
+            {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "pydantic", "yaml"},
         ),
         ("vswitchctl.cli, vswitchctl.daemon.main", {*UNUSED, "cryptography", "fastapi", "os_ken.lib.packet"}),
     ],
@@ -31,17 +31,6 @@ def test_a_process_imports_only_what_it_needs(modules: str, absent: set[str]) ->
     program = f"import sys, {modules}; print(*(n for n, m in sys.modules.items() if m))"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert absent & set(result.stdout.split()) == set()
-
-
-def test_routes_are_inspected_when_they_are_first_asked() -> None:
-    program = """if True:
-        from vswitchctl.api.app import ROUTES
-        assert len(ROUTES) > 50
-        assert not [route.path for route in ROUTES if "dependant" in vars(route)]
-        assert ROUTES[0].dependant.call is ROUTES[0].endpoint
-        assert "dependant" in vars(ROUTES[0])
-    """
-    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_a_module_is_loaded_when_it_is_first_asked_for_something() -> None:

@@ -119,10 +119,10 @@ def test_only_a_socket_with_a_listener_answers(tmp_path: Path, monkeypatch: pyte
 
 def test_the_time_scale_multiplies_time_limits_and_a_bad_one_is_refused() -> None:
     limits = (
-        "from vswitchctl.cli.common.transport import ANSWER_SECONDS; "
+        "from vswitchctl.cli.common.transport import REPLY_TIMEOUT; "
         "from vswitchctl.drivers.ovsdb.driver import CALL_SECONDS; "
         "from vswitchctl.settings import Settings; "
-        "print(ANSWER_SECONDS, CALL_SECONDS, Settings().api_head_seconds, Settings().time_scale)"
+        "print(REPLY_TIMEOUT, CALL_SECONDS, Settings().api_head_seconds, Settings().time_scale)"
     )
 
     def printed(scale: str) -> subprocess.CompletedProcess[str]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from vswitchctl.cli.common import complete, context
+from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_text
 from vswitchctl.errors import NotFound
@@ -52,7 +53,7 @@ def _confirmed(client: Client, name: str) -> GenerationView:
     """Confirm the change; returns the generation that stays."""
     from vswitchctl.model.views.entities import GenerationView
 
-    return client.one("POST", f"/topologies/{context.part(name)}:confirm", GenerationView)
+    return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView)
 
 
 def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None:

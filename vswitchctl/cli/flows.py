@@ -184,7 +184,7 @@ def flows(
         raise UserError("--format ofctl cannot be combined with --json", "omit one of the two options")
     with context.client(ctx) as client:
         if form is Form.OFCTL:
-            text = client.send("GET", "/flows", None, {**query, "format": "ofctl"}).text
+            text = client.send("GET", "/flows", None, {**query, "format": "ofctl"}).decode()
             print_document(text)
             if len(text.splitlines()) == limit:
                 _note_omitted(client, query)
@@ -199,7 +199,7 @@ def _note_omitted(client: Client, query: dict[str, Any]) -> None:
     """Say how many flows `--limit` has left out, if there are any."""
     limit = query["limit"]
     counting = {"limit": limit + MAX_COUNTED, "fields": "priority", "sort": "none", "window": None}
-    omitted = len(client.send("GET", "/flows", None, {**query, **counting}).json()) - limit
+    omitted = len(client.get_json("/flows", **{**query, **counting})) - limit
     if omitted > 0:
         sys.stdout.flush()
         count = f"{'at least ' if omitted == MAX_COUNTED else ''}{omitted:,}"

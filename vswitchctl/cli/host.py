@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from vswitchctl.cli.common import context
+from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_json, print_text
@@ -34,7 +35,7 @@ def forget(
     replies. If a removed host reconnects to the cluster, the host appears again in the output of 'host list'.
     """
     with context.client(ctx) as client:
-        client.send("DELETE", f"/hosts/{context.part(name)}")
+        client.send("DELETE", f"/hosts/{quote_name(name)}")
     if json:
         print_json({"forgotten": name})
     else:

@@ -20,6 +20,9 @@ from vswitchctl.errors import Aborted, UserError, VswitchctlError
 INTERRUPTED = 130
 """128 + SIGINT, as sh(1) reports it."""
 
+GC_THRESHOLD = 200_000
+"""Most objects come from imports and never become garbage, so frequent collections waste time."""
+
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
 """ClickException: newer Typer carries its own copy of click, and exports only the leaves of its tree."""
 
@@ -100,6 +103,7 @@ def options(
 
 def main() -> None:
     """Run one command; exits with its code."""
+    gc.set_threshold(GC_THRESHOLD)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):  # None where it is closed
             # Topology files are UTF-8 in any locale, and an ASCII one cannot show their texts at all.

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from vswitchctl.cli.common import context
+from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.interrupted_migration import ended_by_interrupt
 from vswitchctl.cli.common.output import console, print_json, print_table, print_text
@@ -137,7 +138,7 @@ def migrate(
     )  # fmt: skip
     with context.client(ctx) as client, context.client(ctx) as other, _bars() as bars:
         bar = bars.add_task(domain, total=None, said="")
-        with ended_by_interrupt(lambda: other.send("DELETE", f"/vms/{context.part(domain)}/migration")):
+        with ended_by_interrupt(lambda: other.send("DELETE", f"/vms/{quote_name(domain)}/migration")):
             for last in client.migrate(domain, request):
                 _show(bars, bar, last)
     if json:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from vswitchctl.cli.common import complete, context
+from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_table, print_text
 
@@ -67,7 +68,7 @@ def migrations(
             history = client.list("/migrations", MigrationView, topology=topology)
             views = tuple(one for one in reversed(history) if domain in (None, one.domain, _vm_name(one)))
         else:
-            view = client.one("GET", f"/migrations/{context.part(migration)}", MigrationView)
+            view = client.one("GET", f"/migrations/{quote_name(migration)}", MigrationView)
     if json:
         print_json(views if migration is None else view)
     elif migration is None:

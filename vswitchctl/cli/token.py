@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from vswitchctl.cli.common import context
+from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.output import note_line, print_json, print_table, print_text
 from vswitchctl.errors import UserError
@@ -136,7 +137,7 @@ def revoke(
     token.
     """
     with context.client(ctx) as client:
-        client.send("DELETE", f"/tokens/{context.part(token)}")
+        client.send("DELETE", f"/tokens/{quote_name(token)}")
     if json:
         print_json({"revoked": token})
     else:
@@ -150,7 +151,7 @@ def _keep(client: Client, made: CreatedToken, output: Path) -> None:
     try:
         write_private(output, f"{made.secret}\n".encode())
     except OSError as error:
-        client.send("DELETE", f"/tokens/{context.part(made.id)}")
+        client.send("DELETE", f"/tokens/{quote_name(made.id)}")
         raise UserError(
             f"cannot write the token to the file {output} ({error.strerror}), so the new token was revoked",
             "name another file",

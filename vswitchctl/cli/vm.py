@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from vswitchctl.cli.common import complete, context
+from vswitchctl.cli.common.client import quote_name
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import (
     console,
@@ -165,7 +166,7 @@ def attach(
         first = error.errors()[0]
         raise UserError(f"{first['loc'][0]}: {first['msg'].removeprefix('Value error, ')}") from error
     with context.client(ctx) as client:
-        client.send("POST", f"/vms/{context.part(domain)}/nics", request)
+        client.send("POST", f"/vms/{quote_name(domain)}/nics", request)
     if json:
         print_json({"attached": mac, "domain": domain})
     else:
@@ -182,7 +183,7 @@ def detach(
 ) -> None:
     """Detach a NIC from a running VM. The NIC disappears when the VM's operating system releases it."""
     with context.client(ctx) as client:
-        path = f"/vms/{context.part(domain)}/nics/{context.part(mac)}"
+        path = f"/vms/{quote_name(domain)}/nics/{quote_name(mac)}"
         client.send("DELETE", path, None, {"config": config})
     if json:
         print_json({"detaching": mac, "domain": domain})

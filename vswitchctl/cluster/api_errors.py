@@ -55,7 +55,7 @@ class Reply:
 
 
 class Answered(Protocol):
-    """What is asked of an answer: httpx's own has it, and that of `cli/common/local_http.py`."""
+    """An HTTP response of httpx or of `cli/common/http_connection.py`."""
 
     @property
     def status_code(self) -> int: ...
@@ -106,12 +106,6 @@ def unreachable_hosts(answer: Answered) -> dict[str, str]:
     """Host -> why it is missing in a list, '' if unknown."""
     found = _UNREACHABLE.findall(answer.headers.get(UNREACHABLE, ""))
     return {json.loads(host): json.loads(reason or '""') for host, reason in found}
-
-
-def errno_of(error: BaseException) -> int | None:
-    """The errno at the root of httpx's chain of causes."""
-    found = cause(error, OSError)
-    return None if found is None else found.errno
 
 
 def cause(error: BaseException | None, kind: type[E]) -> E | None:

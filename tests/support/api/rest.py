@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import ssl
 from pathlib import Path
 
 import httpx
 
-from vswitchctl.cli.common.remote_http import by_socket
+
+def by_socket(socket: Path) -> httpx.HTTPTransport:
+    """Return a transport to a Unix socket. The empty TLS context avoids loading the system's CAs."""
+    return httpx.HTTPTransport(uds=str(socket), verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 
 
 def rest(socket: Path) -> httpx.Client:

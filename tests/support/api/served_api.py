@@ -16,9 +16,9 @@ from fastapi import FastAPI
 
 from tests.support.api.memory_service import MemoryService
 from tests.support.api.memory_tokens import MemoryTokens
+from tests.support.api.rest import by_socket
 from vswitchctl.api.app import create_app
 from vswitchctl.api.http.server import ApiServer
-from vswitchctl.cli.common.remote_http import by_socket
 from vswitchctl.pki.tokens import TokenService
 
 DEADLINE = 30.0

@@ -30,7 +30,7 @@ def test_the_scaled_timeout_of_lab_up_is_accepted(api: Served) -> None:
         assert client.apply(DOCUMENT, wait=timeout).state is OperationState.DONE
 
 
-@pytest.mark.parametrize("options", [(), ("--json",)], ids=["plain client", "typed client"])
+@pytest.mark.parametrize("options", [(), ("--json",)], ids=["text", "json"])
 def test_apply_accepts_a_timeout_of_two_hours(cli: CommandLine, options: tuple[str, ...]) -> None:
     result = cli.run("apply", "--yes", "--timeout", "7200", *options, cli.write_topology())
     assert result.code == 0, result.err

@@ -12,7 +12,7 @@ import yaml
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
 from tests.support.samples.changed_shop import SHOP, edited, stored
-from vswitchctl.cli.common.plain_client import Answer
+from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
@@ -25,7 +25,7 @@ DRIFT = PlanView(topology="shop", generation=1, changes=(PORT,), flows=(FlowCoun
 
 
 def as_plain_data(view: PlanView, exclude: set[str] | None = None) -> Any:
-    return json.loads(view.model_dump_json(exclude=exclude), object_hook=Answer)
+    return json.loads(view.model_dump_json(exclude=exclude), object_hook=JsonObject)
 
 
 def test_both_clients_show_the_declared_change_and_no_device(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,34 +1,36 @@
-"""Typed client of the daemon's REST API, with the views and errors of the server.
+"""The client of the daemon's REST API, which all commands use.
 
-Views of few commands are imported by the calls that return them: each import slows every start.
+Each method imports the views that it returns, because each module of views slows the start of a command.
 """
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import quote
 
-from pydantic import BaseModel, RootModel
-
-from vswitchctl.cli.common.context import part
-from vswitchctl.cli.common.plain_client import YamlFile
-from vswitchctl.cli.common.transport import Transport
-from vswitchctl.cluster.api_errors import error_of
+from vswitchctl.cli.common.transport import Transport, YamlFile
+from vswitchctl.cli.common.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject, read_object
 from vswitchctl.errors import ApplyError, NotFound, RetryableError, UserError
-from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
-from vswitchctl.model.views.inventory import HostView, TopologyView
-from vswitchctl.model.views.operations import OperationState, OperationView
-from vswitchctl.model.views.plan import PlanView
 
 if TYPE_CHECKING:
+    from pydantic import BaseModel
+
+    from vswitchctl.cli.common.remote import Remote
     from vswitchctl.model.document.node_change import NodeDocument
     from vswitchctl.model.state.intent import PolicyChange
+    from vswitchctl.model.views.acls import AclLogLine, AclRuleView
     from vswitchctl.model.views.entities import GenerationView
     from vswitchctl.model.views.events import EventView
     from vswitchctl.model.views.health import HealthView
+    from vswitchctl.model.views.inventory import HostView, TopologyView
+    from vswitchctl.model.views.operations import OperationView
+    from vswitchctl.model.views.plan import PlanView
     from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
     from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest
     from vswitchctl.model.views.vms import (
@@ -39,26 +41,59 @@ if TYPE_CHECKING:
     )
 
 
+def quote_name(name: str) -> str:
+    """Escape a name, so that it is one segment of a URL path."""
+    return quote(name, safe="")
+
+
 class Client(Transport):
-    """Calls of several steps or several commands; others are made by `one`, `list`, `send` and `stream`."""
+    """The requests that have several steps, or that several commands share.
+
+    A command sends any other request with `one`, `list`, `send` or `stream`.
+    """
+
+    def __init__(
+        self,
+        daemon: Path | Remote,
+        host: str | None = None,
+        missing: dict[str, str] | None = None,
+        *,
+        validate: bool = True,
+    ) -> None:
+        """Prepare to send requests, as `Transport` describes.
+
+        If `validate` is false, operations and the results of `plan` and `faults` are returned as `JsonObject`
+        instead of as views. The caller may then use only their JSON fields, and pydantic is not imported.
+        """
+        super().__init__(daemon, host, missing)
+        self._validate = validate
 
     def topologies(self) -> tuple[TopologyView, ...]:
+        from vswitchctl.model.views.inventory import TopologyView
+
         return self.list("/topologies", TopologyView)
 
     def topology(self, name: str) -> TopologyDetail:
         from vswitchctl.model.views.topology import TopologyDetail
 
-        with self._naming(name):
-            return self.one("GET", f"/topologies/{part(name)}", TopologyDetail)
+        with self._suggest_topology(name):
+            return self.one("GET", f"/topologies/{quote_name(name)}", TopologyDetail)
 
     def plan(
         self, document: TopologyDocument | YamlFile, *, flows: bool = False, impact: bool = False
     ) -> PlanView:
-        return self.one("POST", "/topologies:plan", PlanView, document, flows=flows, impact=impact)
+        content = self.send("POST", "/topologies:plan", document, {"flows": flows, "impact": impact})
+        if not self._validate and (plan := read_object(content, PLAN_FIELDS)):
+            return cast("PlanView", plan)
+        from vswitchctl.model.views.plan import PlanView
+
+        return self._parse(content, PlanView)
 
     def plan_destroy(self, name: str) -> PlanView:
-        with self._naming(name):
-            return self.one("POST", f"/topologies/{part(name)}:plan-destroy", PlanView)
+        from vswitchctl.model.views.plan import PlanView
+
+        with self._suggest_topology(name):
+            return self.one("POST", f"/topologies/{quote_name(name)}:plan-destroy", PlanView)
 
     def apply(
         self,
@@ -75,7 +110,7 @@ class Client(Transport):
         file, as its plan has it.
         """
         name = name if isinstance(document, YamlFile) else document.topology.name
-        path = f"/topologies/{part(name)}"
+        path = f"/topologies/{quote_name(name)}"
         return self._write("PUT", path, document, wait, expected=expected_generation, confirm=confirm)
 
     def _write(
@@ -87,10 +122,10 @@ class Client(Transport):
         the operation. It raises ApplyError if the operation fails.
         """
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
-        operation = self.one(method, path, OperationView, body, wait=first_wait, **query)
-        if wait is not None and wait > MAX_WRITE_WAIT and operation.state is OperationState.RUNNING:
+        operation = self._parse_operation(self.send(method, path, body, {"wait": first_wait, **query}))
+        if wait is not None and wait > MAX_WRITE_WAIT and operation.state == "running":
             *_, operation = operation, *self.events(operation.id, wait - MAX_WRITE_WAIT)
-            if operation.state is OperationState.FAILED:
+            if operation.state == "failed":
                 raise ApplyError(
                     (
                         f"the {operation.kind} operation on topology '{operation.topology}' failed: "
@@ -100,11 +135,18 @@ class Client(Transport):
                 )
         return operation
 
+    def _parse_operation(self, content: bytes | str) -> OperationView:
+        if not self._validate and (operation := read_object(content, OPERATION_FIELDS)):
+            return cast("OperationView", operation)
+        from vswitchctl.model.views.operations import OperationView
+
+        return self._parse(content, OperationView)
+
     def policy(self, topology: str, section: str, name: str) -> Any:
         """One ACL or group, as a topology file has it."""
-        with self._naming(topology):
-            path = f"/topologies/{part(topology)}/{section}/{part(name)}"
-            return self.send("GET", path, None, {}).json()
+        with self._suggest_topology(topology):
+            path = f"/topologies/{quote_name(topology)}/{section}/{quote_name(name)}"
+            return self.get_json(path)
 
     def change_policy(
         self,
@@ -115,11 +157,13 @@ class Client(Transport):
         wait: float | None = None,
     ) -> OperationView:
         """Put one ACL or group in place, or remove it. wait: as for `apply`."""
-        path = f"/topologies/{part(topology)}/{change.section}/{part(change.name)}"
+        path = f"/topologies/{quote_name(topology)}/{change.section}/{quote_name(change.name)}"
         query: dict[str, Any] = {"expected": expected_generation}
-        with self._naming(topology):
+        with self._suggest_topology(topology):
             if change.value is None:
                 return self._write("DELETE", path, None, wait, **query)
+            from pydantic import BaseModel, RootModel
+
             from vswitchctl.model.document.acl import Rule
 
             body = (
@@ -132,8 +176,8 @@ class Client(Transport):
 
     def node(self, topology: str, name: str) -> Any:
         """A node and its links, as a topology file has them."""
-        with self._naming(topology):
-            return self.send("GET", f"/topologies/{part(topology)}/nodes/{part(name)}", None, {}).json()
+        with self._suggest_topology(topology):
+            return self.get_json(f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}")
 
     def change_node(
         self,
@@ -146,31 +190,33 @@ class Client(Transport):
         wait: float | None = None,
     ) -> OperationView:
         """Put a node with its links in place, or remove it where document is None. wait: as for `apply`."""
-        path = f"/topologies/{part(topology)}/nodes/{part(name)}"
+        path = f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}"
         query: dict[str, Any] = {"expected": expected_generation}
-        with self._naming(topology):
+        with self._suggest_topology(topology):
             if document is None:
                 return self._write("DELETE", path, None, wait, **query)
             return self._write("PUT", path, document, wait, **query, source=source or None)
 
     def plan_node(self, topology: str, name: str, document: NodeDocument | None) -> PlanView:
         """What `change_node` would do."""
-        with self._naming(topology):
+        from vswitchctl.model.views.plan import PlanView
+
+        with self._suggest_topology(topology):
             kind = "plan" if document is not None else "plan-delete"
-            path = f"/topologies/{part(topology)}/nodes/{part(name)}:{kind}"
+            path = f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}:{kind}"
             return self.one("POST", path, PlanView, document)
 
     def destroy(self, name: str, *, expected_generation: int | None = None) -> OperationView:
-        with self._naming(name):
-            path = f"/topologies/{part(name)}"
-            return self.one("DELETE", path, OperationView, expected=expected_generation)
+        with self._suggest_topology(name):
+            path = f"/topologies/{quote_name(name)}"
+            return self._write("DELETE", path, None, None, expected=expected_generation)
 
     def history(self, name: str) -> tuple[GenerationView, ...]:
         """The generations that are kept, ascending; of a destroyed topology too."""
         from vswitchctl.model.views.entities import GenerationView
 
-        with self._naming(name):
-            return self.list(f"/topologies/{part(name)}/history", GenerationView)
+        with self._suggest_topology(name):
+            return self.list(f"/topologies/{quote_name(name)}/history", GenerationView)
 
     def changes(self, latest: int | None = None) -> tuple[GenerationView, ...]:
         """The latest generations of all topologies, ascending by time; of destroyed ones too."""
@@ -183,24 +229,25 @@ class Client(Transport):
         """What was stored in a generation."""
         from vswitchctl.model.views.topology import TopologyDocument
 
-        return self.one("GET", f"/topologies/{part(name)}/history/{number}", TopologyDocument)
+        return self.one("GET", f"/topologies/{quote_name(name)}/history/{number}", TopologyDocument)
 
     def rollback(
         self, name: str, generation: int, *, expected_generation: int | None = None
     ) -> OperationView:
-        path = f"/topologies/{part(name)}:rollback"
-        return self.one("POST", path, OperationView, expected=expected_generation, generation=generation)
+        path = f"/topologies/{quote_name(name)}:rollback"
+        return self._write("POST", path, None, None, expected=expected_generation, generation=generation)
 
     def events(self, operation_id: str, seconds: float) -> Iterator[OperationView]:
         """The operation as it changes, to its end or for `seconds`. Raises Unreachable where that breaks."""
         deadline = time.monotonic() + seconds
-        path = f"/operations/{part(operation_id)}/events"
+        path = f"/operations/{quote_name(operation_id)}/events"
         view: OperationView | None = None
-        for view in self.stream("GET", path, OperationView, wait=seconds):
+        for line in self._stream_lines("GET", path, None, {"wait": seconds}):
+            view = self._parse_operation(line)
             yield view
-        running = view is None or view.state is OperationState.RUNNING
+        running = view is None or view.state == "running"
         if running and time.monotonic() < deadline:
-            raise self.gone()
+            raise self._disconnect_error()
 
     def follow(self, query: dict[str, Any]) -> Iterator[EventView]:
         """The event stream: the backlog, and then each event as it happens, without end.
@@ -214,26 +261,28 @@ class Client(Transport):
         reconnect, last = Reconnect(), dict[str, str]()
         while True:
             try:
-                with self.call("GET", "/events", query, last) as answer:
-                    if answer.is_error:
-                        answer.read()
-                        raise error_of(answer)
+                with self.call("GET", "/events", query, last) as response:
                     reconnect.reached()
-                    for line in answer.iter_lines():
+                    for line in response.iter_lines():
                         if line.startswith("id: "):
                             seen = {"Last-Event-ID": line.removeprefix("id: ")}
                         elif line.startswith("data: "):
-                            yield self.parsed(line.removeprefix("data: ").encode(), EventView)
+                            yield self._parse(line.removeprefix("data: "), EventView)
                             last = seen
-                raise self.gone()
+                raise self._disconnect_error()
             except RetryableError as error:
                 reconnect.lost(error)
 
     def hosts(self) -> tuple[HostView, ...]:
+        from vswitchctl.model.views.inventory import HostView
+
         return self.list("/hosts", HostView)
 
     def faults(self) -> tuple[HealthView, ...]:
         """Return the parts of the network that do not work."""
+        if not self._validate:
+            content = self.send("GET", "/health", None, {"faults": "true"})
+            return tuple(json.loads(content, object_hook=JsonObject))
         from vswitchctl.model.views.health import HealthView
 
         return self.list("/health", HealthView, faults="true")
@@ -245,33 +294,36 @@ class Client(Transport):
         """
         from vswitchctl.model.views.health import HealthView
 
-        missing_hosts = dict(self._missing)
+        missing_hosts, self._missing = self._missing, None
         try:
             return self.list("/health", HealthView)
         except NotFound:
             return ()
         finally:
-            self._missing.clear()
-            self._missing.update(missing_hosts)
+            self._missing = missing_hosts
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Progress; the last one has the result."""
         from vswitchctl.model.views.verify import VerifyProgress
 
-        path = f"/topologies/{part(request.topology)}:verify"
+        path = f"/topologies/{quote_name(request.topology)}:verify"
         asked = {"from": request.source, "to": request.to, "limit": request.limit, "format": "ndjson"}
-        with self._naming(request.topology):
+        with self._suggest_topology(request.topology):
             progress = None
             for progress in self.stream("GET", path, VerifyProgress, **asked):
                 yield progress
             if progress is None or progress.result is None:
-                raise self.gone()
+                raise self._disconnect_error()
 
     def acls(self) -> tuple[AclRuleView, ...]:
+        from vswitchctl.model.views.acls import AclRuleView
+
         return self.list("/acls", AclRuleView)
 
     def acl_log(self, after: int = 0, wait: float = 0.0) -> tuple[AclLogLine, ...]:
         """Lines above a number; waits for one for `wait` seconds (at most 5) where there is none."""
+        from vswitchctl.model.views.acls import AclLogLine
+
         return self.list("/acls/log", AclLogLine, after=after, wait=wait)
 
     def migrate(self, domain: str, request: MigrationRequest) -> Iterator[MigrationProgress]:
@@ -279,12 +331,12 @@ class Client(Transport):
         from vswitchctl.model.views.vms import MigrationProgress
 
         last = None
-        for last in self.stream("POST", f"/vms/{part(domain)}/migration", MigrationProgress, request):
+        for last in self.stream("POST", f"/vms/{quote_name(domain)}/migration", MigrationProgress, request):
             if last.error:
                 raise UserError(last.error)
             yield last
         if last is None or last.phase != "done":
-            raise self.gone()
+            raise self._disconnect_error()
 
     def evacuate(self, request: EvacuationRequest) -> Iterator[EvacuationProgress]:
         """Progress of each guest; the last one of each is of phase 'done' or 'failed'."""
@@ -296,14 +348,16 @@ class Client(Transport):
             open_ = open_ - {step.guest} if ended else open_ | {step.guest}
             yield step
         if open_:
-            raise self.gone()
+            raise self._disconnect_error()
 
     @contextmanager
-    def _naming(self, name: str) -> Iterator[None]:
+    def _suggest_topology(self, name: str) -> Iterator[None]:
         """To an unknown topology name, add the nearest known one."""
         try:
             yield
         except NotFound as error:
+            from vswitchctl.model.views.inventory import TopologyView
+
             names = [view.name for view in self.list("/topologies", TopologyView, host=".")]
             if name in names:
                 raise

@@ -18,7 +18,7 @@ from vswitchctl.control_characters import escape_line
 from vswitchctl.time_scale import scaled
 
 if TYPE_CHECKING:
-    import httpx
+    from vswitchctl.cli.common.client import Client
 
 SECONDS = scaled(3.0)
 """Timeout of all the daemon's answers; only a silent one takes as long."""
@@ -28,10 +28,10 @@ Completer = Callable[[typer.Context, str], list[str]]
 
 
 @contextlib.contextmanager
-def _daemon(ctx: typer.Context) -> Iterator[httpx.Client]:
-    """Raises httpx.HTTPError, VswitchctlError."""
+def _daemon(ctx: typer.Context) -> Iterator[Client]:
+    """Yield a client of the daemon that the incomplete command line selects."""
+    from vswitchctl.cli.common.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
-    from vswitchctl.cli.common.remote_http import connection
 
     # No callback runs during completion, so --socket and --url have not been processed yet.
     asked, given = invocation(ctx), ctx.find_root().params
@@ -39,40 +39,37 @@ def _daemon(ctx: typer.Context) -> Iterator[httpx.Client]:
     asked.socket, asked.token_file, asked.ca_file = (
         Path(given[name]) if given.get(name) else None for name in ("socket", "token_file", "ca_file")
     )
-    with connection(daemon_at(ctx), SECONDS) as http:
-        yield http
+    with Client(daemon_at(ctx)) as client:
+        yield client
 
 
-def _documents(http: httpx.Client) -> Iterator[Document]:
+def _documents(client: Client) -> Iterator[Document]:
     """Every stored topology, as JSON."""
-    here = {"host": "."}  # other hosts have nothing to add to documents
-    for view in http.get("/topologies", params=here).raise_for_status().json():
-        answer = http.get(f"/topologies/{quote(view['name'], safe='')}", params=here).raise_for_status()
-        yield answer.json()["document"]
+    # Every host has all documents, so the request goes to no other host.
+    for view in client.get_json("/topologies", host="."):
+        yield client.get_json(f"/topologies/{quote(view['name'], safe='')}", host=".")["document"]
 
 
-def _migrations(http: httpx.Client) -> Iterator[Document]:
-    yield from http.get("/migrations").raise_for_status().json()
+def _migrations(client: Client) -> Iterator[Document]:
+    yield from client.get_json("/migrations")
 
 
 def completing(
     names: Callable[[Document], Iterable[str]],
-    documents: Callable[[httpx.Client], Iterable[Document]] = _documents,
+    documents: Callable[[Client], Iterable[Document]] = _documents,
 ) -> Completer:
     """names: of one document."""
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
-        from httpx import HTTPError
-
         from vswitchctl.errors import VswitchctlError
 
         found: set[str] = set()
         daemon = contextlib.ExitStack()
-        failures = (HTTPError, VswitchctlError, ValueError, KeyError, TypeError, OSError)
+        failures = (VswitchctlError, ValueError, KeyError, TypeError, OSError)
 
-        def ask(http: httpx.Client) -> None:
+        def ask(client: Client) -> None:
             with contextlib.suppress(*failures), daemon:
-                for document in documents(http):
+                for document in documents(client):
                     found.update(name for name in names(document) if name.startswith(incomplete))
 
         with contextlib.suppress(*failures):

@@ -5,8 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
-from urllib.parse import quote
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -33,11 +32,6 @@ class Invocation:
     ca_file: Path | None = None
     host: str | None = None
     missing: dict[str, str] = field(default_factory=dict)
-
-
-def part(name: str) -> str:
-    """A name as one part of a path of the API."""
-    return quote(name, safe="")
 
 
 def invocation(ctx: typer.Context) -> Invocation:
@@ -123,27 +117,29 @@ def client(ctx: typer.Context, host: str | None = None) -> Client:
 
 
 def apply_client(ctx: typer.Context) -> Client:
-    """As `client`, for an apply: without the libraries of the typed one while nothing needs them."""
-    from vswitchctl.cli.common.plain_client import PlainClient
+    """Return a client for a command that changes a topology and prints the result as text.
 
-    socket = _plain_socket(invocation(ctx))
-    if socket is None:
-        return client(ctx)
-    return cast("Client", PlainClient(socket, lambda: client(ctx)))
+    Importing pydantic takes longer than a small change. If neither the settings nor the options need
+    pydantic, the client therefore does not validate the replies of the local daemon.
+    """
+    from vswitchctl.cli.common.client import Client
+
+    socket = _socket_without_validation(invocation(ctx))
+    return client(ctx) if socket is None else Client(socket, validate=False)
 
 
-ANY_TEXT: Final = frozenset(
+FREE_TEXT_SETTINGS: Final = frozenset(
     {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
     | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
 )
 """Settings of which no value is wrong: with these alone, nothing is checked before the daemon is asked."""
 
 
-def _plain_socket(asked: Invocation) -> Path | None:
+def _socket_without_validation(asked: Invocation) -> Path | None:
     """The daemon's socket on this machine; None where the settings have to be checked, or it is elsewhere."""
     from vswitchctl import config_file
 
-    start, known = config_file.PREFIX.lower(), {*ANY_TEXT, *config_file.CLIENT, "config"}
+    start, known = config_file.PREFIX.lower(), {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
     variables = [
         (name.lower().removeprefix(start), text)
         for name, text in os.environ.items()

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from vswitchctl.cli.common.output import print_findings
-from vswitchctl.cli.common.plain_client import YamlFile
+from vswitchctl.cli.common.transport import YamlFile
 from vswitchctl.errors import Unreachable, UserError
 
 if TYPE_CHECKING:

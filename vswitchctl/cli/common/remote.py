@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 from dataclasses import dataclass
+from http.client import HTTPS_PORT
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -26,18 +27,23 @@ class Remote:
 
     def checked_url(self) -> str:
         """Raises UserError: a token goes nowhere in the clear, and is no part of an address."""
-        parts = urlsplit(self.url)
-        if parts.scheme != "https" or not parts.hostname or parts.path.strip("/") or parts.query:
+        if not _is_https_origin(self.url):
             raise UserError(
                 f"--url '{_shown(self.url)}' is not a valid address of a daemon",
                 "write the address as https://HOST:PORT",
             )
+        parts = urlsplit(self.url)
         if parts.username is not None or parts.password is not None:
             raise UserError(
                 "--url contains a user name or password, which other users of this host can see",
                 "put the token in a file, and give that file with --token-file",
             )
         return self.url.rstrip("/")
+
+    def host_and_port(self) -> tuple[str, int]:
+        """Return the address to connect to. Raise UserError if the URL is invalid."""
+        parts = urlsplit(self.checked_url())
+        return parts.hostname or "", HTTPS_PORT if parts.port is None else parts.port
 
     def token(self) -> str:
         """Raises UserError where the file is not there, open to others, or holds none."""
@@ -69,6 +75,15 @@ class Remote:
             ) from error
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         return context
+
+
+def _is_https_origin(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        _ = parts.port  # Reading the port checks it.
+    except ValueError:
+        return False
+    return parts.scheme == "https" and bool(parts.hostname) and not parts.path.strip("/") and not parts.query
 
 
 def _shown(url: str) -> str:

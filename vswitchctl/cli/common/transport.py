@@ -1,68 +1,79 @@
-"""HTTP transport to the daemon, by unix socket or TLS: timeouts, retries, and errors with remedies."""
+"""The base class of the API client: it encodes and retries requests, parses replies and explains failures.
+
+The functions import pydantic only when they need it, because a successful `apply` runs without pydantic.
+"""
 
 from __future__ import annotations
 
 import errno
+import json
+import random
 import ssl
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
+from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self, TypeVar
+from urllib.parse import urlencode
 
-from pydantic import BaseModel, TypeAdapter, ValidationError
-
-from vswitchctl.cli.common import local_http
-from vswitchctl.cli.common.local_http import NotReached, Reply
-from vswitchctl.cli.common.plain_client import (
-    ANSWER_SECONDS,
-    BYTES_PER_SECOND,
-    EMPTY,
-    YAML,
-    YamlFile,
-    condition,
-)
-from vswitchctl.cli.common.rate_limit import RETRY_TIMEOUT, pause
-from vswitchctl.cli.common.remote import Remote
-from vswitchctl.cluster.api_errors import cause, errno_of, error_in, error_of, unreachable_hosts
+from vswitchctl.cli.common.http_connection import ConnectError, Connections, Response
 from vswitchctl.errors import InternalError, Unreachable, UserError, VswitchctlError
-from vswitchctl.model.views.common import Problem
 from vswitchctl.plurals import counted
+from vswitchctl.time_scale import scaled
 
 if TYPE_CHECKING:
-    import httpx
+    from pydantic import BaseModel, ValidationError
 
-Answer = Reply | Any
-"""Of this machine's daemon, or httpx's own, which has the same attributes."""
+    from vswitchctl.cli.common.remote import Remote
 
-V = TypeVar("V", bound=BaseModel)
+API_PREFIX: Final = "/api/v1"
+
+REPLY_TIMEOUT: Final = scaled(60.0)
+"""The longest silence of the daemon, in seconds. A stream repeats its last line every 5 seconds."""
+
+RETRY_TIMEOUT: Final = 60.0
+"""The number of seconds for which a request is repeated while the daemon's rate limit refuses it."""
+
+MIN_BYTES_PER_SECOND: Final = 50_000
+"""The lowest rate at which a busy host checks and stores a document. 10,000 endpoints take 3 MB."""
+
+EMPTY: Final[Mapping[str, Any]] = {}
+
+V = TypeVar("V", bound="BaseModel")
+
+
+class YamlFile(NamedTuple):
+    """A topology file that the daemon parses. The daemon uses `name` in errors and warnings."""
+
+    name: str
+    content: bytes
 
 
 class Transport:
-    """Calls to the daemon. Each raises Unreachable where it does not answer."""
+    """Generic requests to the daemon. Each request raises the daemon's error, or Unreachable.
+
+    A query parameter with the value None is not sent.
+    """
 
     def __init__(
-        self, where: Path | Remote, host: str | None = None, missing: dict[str, str] | None = None
+        self, daemon: Path | Remote, host: str | None = None, missing: dict[str, str] | None = None
     ) -> None:
-        """where: the daemon's unix socket, or a daemon elsewhere; of that, raises UserError.
+        """Prepare to send requests to a Unix socket or to a remote daemon.
 
-        host: answers in its place. missing: is given the hosts that are missing in an answer, and why.
+        If `host` is given, that host replies in place of the daemon. If a list lacks the data of a host, the
+        host and the reason are added to `missing`.
         """
-        self._where = where
-        self._missing = {} if missing is None else missing
-        self._query = {} if host is None else {"host": host}
-        self._http: httpx.Client | None = None
-        if isinstance(where, Remote):
-            from vswitchctl.cli.common.remote_http import connection
-
-            self._http = connection(where, ANSWER_SECONDS)
+        self._daemon = daemon
+        self._missing = missing
+        self._host = host
+        self._connections = Connections(daemon)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._http is not None:
-            self._http.close()
+        self._connections.close()
 
     @contextmanager
     def call(
@@ -72,79 +83,37 @@ class Transport:
         query: Mapping[str, Any] = EMPTY,
         headers: Mapping[str, str] = EMPTY,
         content: bytes = b"",
-        silence: float = ANSWER_SECONDS,
-    ) -> Iterator[Answer]:
-        """The answer, whose body is still to be read. query: None is left out."""
-        asked = {name: value for name, value in {**self._query, **query}.items() if value is not None}
-        until = time.monotonic() + RETRY_TIMEOUT
-        with self.reaching(silence):
+        timeout: float = REPLY_TIMEOUT,
+    ) -> Iterator[Response]:
+        """Send a request, and yield its successful response before the body has been read."""
+        target = _build_target(path, {"host": self._host, **query})
+        deadline = time.monotonic() + RETRY_TIMEOUT
+        try:
             while True:
-                with self._once(method, path, asked, headers, content, silence) as answer:
-                    seconds = pause(answer.status_code, answer.headers, until)
-                    if seconds is None:
-                        self._missing.update(unreachable_hosts(answer))
-                        yield answer
+                with self._connections.request(method, target, headers, content, timeout) as response:
+                    delay = _retry_delay(response, deadline)
+                    if delay is None:
+                        self._check_response(response)
+                        yield response
                         return
-                time.sleep(seconds)
+                time.sleep(delay)
+        except ConnectError as error:
+            raise self._connect_error(error) from error
+        except TimeoutError as error:
+            raise self._timeout_error(timeout) from error
+        except ConnectionError as error:
+            raise self._disconnect_error() from error
 
-    def _once(
-        self,
-        method: str,
-        path: str,
-        query: Mapping[str, Any],
-        headers: Mapping[str, str],
-        content: bytes,
-        silence: float,
-    ) -> AbstractContextManager[Answer]:
-        if isinstance(self._where, Path):
-            return local_http.call(self._where, method, path, query, headers, content, silence)
-        from vswitchctl.cli.common import remote_http
+    def _check_response(self, response: Response) -> None:
+        """Record the hosts that are missing in the response, and raise the error that it reports."""
+        if self._missing is not None:
+            from vswitchctl.cluster.api_errors import unreachable_hosts
 
-        given = {"params": query, "headers": headers, "content": content, "timeout": silence}
-        return remote_http.call(cast("httpx.Client", self._http), method, path, **given)
+            self._missing.update(unreachable_hosts(response))
+        if response.is_error:
+            from vswitchctl.cluster.api_errors import error_of
 
-    def one(
-        self, method: str, path: str, kind: type[V], body: BaseModel | YamlFile | None = None, /, **query: Any
-    ) -> V:
-        return self.parsed(self.send(method, path, body, query).content, kind)
-
-    def list(self, path: str, kind: type[V], /, **query: Any) -> tuple[V, ...]:
-        content = self.send("GET", path, None, query).content
-        try:
-            return TypeAdapter(tuple[kind, ...]).validate_json(content)  # type: ignore[valid-type]
-        except ValidationError as error:
-            raise self.strange(error) from error
-
-    def stream(
-        self, method: str, path: str, kind: type[V], body: BaseModel | None = None, /, **query: Any
-    ) -> Iterator[V]:
-        """Views as they come, one a line. Raises what the daemon does, in the middle, too."""
-        content = b"" if body is None else body.model_dump_json().encode()
-        headers = {} if body is None else {"content-type": "application/json"}
-        with self.call(method, path, query, headers, content) as answer:
-            if answer.is_error:
-                answer.read()
-                raise error_of(answer)
-            for line in answer.iter_lines():
-                if line:
-                    yield self._line(line, kind)
-
-    def _line(self, line: str, kind: type[V]) -> V:
-        """A line of a stream, which a problem may end."""
-        try:
-            return kind.model_validate_json(line)
-        except ValidationError as error:
-            try:
-                problem = Problem.model_validate_json(line)
-            except ValidationError:
-                raise self.strange(error) from error
-            raise error_in(problem) from error
-
-    def parsed(self, content: bytes, kind: type[V]) -> V:
-        try:
-            return kind.model_validate_json(content)
-        except ValidationError as error:
-            raise self.strange(error) from error
+            raise error_of(response)
 
     def send(
         self,
@@ -152,80 +121,112 @@ class Transport:
         path: str,
         body: BaseModel | YamlFile | None = None,
         query: Mapping[str, Any] = EMPTY,
-    ) -> Answer:
-        """query: None is left out; `expected` becomes a condition (If-Match)."""
-        given = {name: value for name, value in query.items() if value is not None}
-        headers = condition(given.pop("expected", None))
+    ) -> bytes:
+        """Return the body of the reply. The parameter `expected` is sent as a precondition header."""
+        parameters = {name: value for name, value in query.items() if value is not None}
+        headers = _precondition_headers(parameters.pop("expected", None))
         content = b""
         if isinstance(body, YamlFile):
-            given["file"], content = body
-            headers["Content-Type"] = YAML
+            parameters["file"], content = body
+            headers["Content-Type"] = "application/yaml"
         elif body is not None:
             content = body.model_dump_json(exclude_unset=True).encode()
             headers["Content-Type"] = "application/json"
-        silence = (
-            ANSWER_SECONDS
-            + given.get("wait", 0.0)
-            + given.get("window", 0.0)
-            + len(content) / BYTES_PER_SECOND
-        )
-        with self.call(method, path, given, headers, content, silence) as answer:
-            answer.read()
-            if answer.is_error:
-                raise error_of(answer)
-            return answer
+        requested_wait = parameters.get("wait", 0.0) + parameters.get("window", 0.0)
+        timeout = REPLY_TIMEOUT + requested_wait + len(content) / MIN_BYTES_PER_SECOND
+        with self.call(method, path, parameters, headers, content, timeout) as response:
+            return response.content
 
-    @contextmanager
-    def reaching(self, silence: float) -> Iterator[None]:
-        """Turn connection failures into errors with remedies. silence: the timeout, for the message."""
+    def get_json(self, path: str, /, **query: Any) -> Any:
+        """Return the reply as plain JSON data."""
+        return json.loads(self.send("GET", path, None, query))
+
+    def one(
+        self, method: str, path: str, kind: type[V], body: BaseModel | YamlFile | None = None, /, **query: Any
+    ) -> V:
+        """Return the reply as one view."""
+        return self._parse(self.send(method, path, body, query), kind)
+
+    def list(self, path: str, kind: type[V], /, **query: Any) -> tuple[V, ...]:
+        """Return the reply as a list of views."""
+        from pydantic import TypeAdapter, ValidationError
+
+        content = self.send("GET", path, None, query)
         try:
-            yield
-        except NotReached as error:
-            raise self._no_connection(error) from error
-        except TimeoutError as error:
-            raise self.silent(silence) from error
-        except ConnectionError as error:
-            raise self.gone() from error
+            return TypeAdapter(tuple[kind, ...]).validate_json(content)  # type: ignore[valid-type]
+        except ValidationError as error:
+            raise self._format_error(error) from error
 
-    def _no_connection(self, error: Exception) -> VswitchctlError:
-        number = errno_of(error)
-        if isinstance(self._where, Remote):
-            return _not_reached(self._where, error)
-        if self._where.exists() and not self._where.is_socket():
+    def stream(
+        self, method: str, path: str, kind: type[V], body: BaseModel | None = None, /, **query: Any
+    ) -> Iterator[V]:
+        """Yield one view for each line of the reply, as soon as the line arrives."""
+        for line in self._stream_lines(method, path, body, query):
+            yield self._parse(line, kind)
+
+    def _stream_lines(
+        self, method: str, path: str, body: BaseModel | None, query: Mapping[str, Any]
+    ) -> Iterator[str]:
+        content = b"" if body is None else body.model_dump_json().encode()
+        headers = {} if body is None else {"Content-Type": "application/json"}
+        with self.call(method, path, query, headers, content) as response:
+            yield from filter(None, response.iter_lines())
+
+    def _parse(self, content: bytes | str, kind: type[V]) -> V:
+        """Parse a view. A stream may end with a problem document instead, whose error is then raised."""
+        from pydantic import ValidationError
+
+        try:
+            return kind.model_validate_json(content)
+        except ValidationError as error:
+            from vswitchctl.cluster.api_errors import error_in
+            from vswitchctl.model.views.common import Problem
+
+            try:
+                problem = Problem.model_validate_json(content)
+            except ValidationError:
+                raise self._format_error(error) from error
+            raise error_in(problem) from error
+
+    def _connect_error(self, error: ConnectError) -> VswitchctlError:
+        if not isinstance(self._daemon, Path):
+            return _remote_connect_error(self._daemon, error)
+        number = getattr(error.__cause__, "errno", None)
+        if self._daemon.exists() and not self._daemon.is_socket():
             return UserError(
-                f"{self._where} is not a socket", "give the path of the daemon's API socket with --socket"
+                f"{self._daemon} is not a socket", "give the path of the daemon's API socket with --socket"
             )
         if number in (errno.EACCES, errno.EPERM):
             return UserError(
-                f"permission denied for the daemon's socket {self._where}",
+                f"permission denied for the daemon's socket {self._daemon}",
                 "run the command as root: sudo vswitchctl ...",
             )
         if number in (errno.ENOENT, errno.ECONNREFUSED):
             return Unreachable(
-                f"cannot connect to the daemon at {self._where}",
+                f"cannot connect to the daemon at {self._daemon}",
                 "to start the daemon, run: sudo vswitchctl up",
             )
         return UserError(
-            f"cannot use the path {self._where} as the daemon's socket: {error}",
+            f"cannot use the path {self._daemon} as the daemon's socket: {error}",
             "check the value of --socket",
         )
 
-    def silent(self, seconds: float) -> Unreachable:
+    def _timeout_error(self, seconds: float) -> Unreachable:
         return Unreachable(
-            f"the daemon at {self._where} did not reply within {counted(round(seconds), 'second')}",
+            f"the daemon at {self._daemon} did not reply within {counted(round(seconds), 'second')}",
             "check the daemon's log",
         )
 
-    def gone(self) -> Unreachable:
+    def _disconnect_error(self) -> Unreachable:
         return Unreachable(
-            f"the daemon at {self._where} closed the connection before the reply was complete",
+            f"the daemon at {self._daemon} closed the connection before the reply was complete",
             "check the daemon's log, and if the daemon has stopped, run: sudo vswitchctl up",
         )
 
-    def strange(self, error: ValidationError) -> InternalError:
+    def _format_error(self, error: ValidationError) -> InternalError:
         return InternalError(
             (
-                f"the daemon at {self._where} replied in a format that this version of vswitchctl cannot "
+                f"the daemon at {self._daemon} replied in a format that this version of vswitchctl cannot "
                 f"read ({counted(error.error_count(), 'difference')})"
             ),
             (
@@ -235,18 +236,47 @@ class Transport:
         )
 
 
-def _not_reached(remote: Remote, error: Exception) -> VswitchctlError:
-    refused = cause(error, ssl.SSLCertVerificationError)
-    if refused is not None:
-        known = remote.ca_file or "the system's CA certificates"
+def _build_target(path: str, query: Mapping[str, Any]) -> str:
+    parameters = {
+        name: str(value).lower() if isinstance(value, bool) else value
+        for name, value in query.items()
+        if value is not None
+    }
+    return f"{API_PREFIX}{path}?{urlencode(parameters, doseq=True)}".removesuffix("?")
+
+
+def _precondition_headers(generation: int | None) -> dict[str, str]:
+    """Return the headers that bind a write to a generation. The generation of a new topology is 0."""
+    if generation is None:
+        return {}
+    return {"If-Match": f'"{generation}"'} if generation else {"If-None-Match": "*"}
+
+
+def _retry_delay(response: Response, deadline: float) -> float | None:
+    """Return the seconds to wait before the request is repeated, or None if the response is final.
+
+    The daemon applies its rate limit (RFC 6585 section 4) before it reads a request, so a retry is safe.
+    """
+    retry_after = response.headers.get("Retry-After", "")
+    if response.status_code != HTTPStatus.TOO_MANY_REQUESTS or not retry_after.isdecimal():
+        return None
+    # Without jitter, clients that were refused together would retry together.
+    delay = int(retry_after) + random.random()  # noqa: S311
+    return None if time.monotonic() + delay > deadline else delay
+
+
+def _remote_connect_error(remote: Remote, error: ConnectError) -> VswitchctlError:
+    cause = error.__cause__
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        trusted = remote.ca_file or "the system's CA certificates"
         return UserError(
-            f"cannot verify the certificate of the daemon at {remote} with {known}: {refused.verify_message}",
+            f"cannot verify the certificate of the daemon at {remote} with {trusted}: {cause.verify_message}",
             (
                 "give the daemon's ca.crt with --ca-file, and use a name or address from the daemon's "
                 "certificate in --url"
             ),
         )
-    if cause(error, ssl.SSLError) is not None:
+    if isinstance(cause, ssl.SSLError):
         return UserError(
             f"the TLS handshake with the server at {remote} failed: {error}", "check the value of --url"
         )

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.samples.named_vms import edited_text, member, named
-from vswitchctl.cli.common.plain_client import Answer
+from vswitchctl.cli.common.unvalidated import JsonObject
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
@@ -28,7 +28,7 @@ def plan_of(old, new):
 def plan_lines(capsys):
     def lines(old, new, verbose=False):
         view = plan_of(old, new)
-        show_plan(json.loads(view.model_dump_json(), object_hook=Answer), verbose=verbose)
+        show_plan(json.loads(view.model_dump_json(), object_hook=JsonObject), verbose=verbose)
         return capsys.readouterr().out.splitlines()
 
     return lines

@@ -49,7 +49,7 @@ def test_a_daemon_whose_queue_is_full_is_waited_for(tmp_path: Path) -> None:
         listening.bind(str(path))
         listening.listen(0)
         other.connect(str(path))
-        asked = Client(path).call("GET", "/topologies", silence=1.0)
+        asked = Client(path).call("GET", "/topologies", timeout=1.0)
         with pytest.raises(Unreachable, match="did not reply within 1 second"), asked:
             pass
 

@@ -1,4 +1,4 @@
-"""An apply by the client that loads no libraries does and prints what it does by the typed one."""
+"""An apply behaves the same whether or not the client validates the replies with pydantic."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import Any
@@ -21,9 +20,10 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
 from vswitchctl.cli.apply import _watch
 from vswitchctl.cli.common.client import Client
-from vswitchctl.cli.common.context import ANY_TEXT, Invocation, _plain_socket
+from vswitchctl.cli.common.context import FREE_TEXT_SETTINGS, Invocation, _socket_without_validation
 from vswitchctl.cli.common.output import console
-from vswitchctl.cli.common.plain_client import Answer, PlainClient, YamlFile
+from vswitchctl.cli.common.transport import YamlFile
+from vswitchctl.cli.common.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject
 from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.model.views.operations import OperationView
@@ -31,10 +31,10 @@ from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.settings import Settings
 
 TYPED = {"VSWITCHCTL_LOG_LEVEL": "INFO"}
-"""A setting that has to be checked, so that the typed client is taken."""
+"""A setting that has to be checked, so that the client also validates the replies."""
 
 
-def test_both_clients_print_the_same(cli: CommandLine, api: Served) -> None:
+def test_both_modes_print_the_same(cli: CommandLine, api: Served) -> None:
     links = [{"ends": ["web1:eth0", "br-x"]}]
     wrong = cli.write("wrong.yaml", yaml.safe_dump({**topology("wrong"), "links": links}))
 
@@ -55,14 +55,14 @@ def test_a_file_is_applied_whose_name_is_no_utf_8(cli: CommandLine) -> None:
     assert (cli.run("plan", name).code, cli.run("apply", "--yes", name).code) == (2, 0)
 
 
-@pytest.mark.parametrize("read", [Answer, OperationView.model_validate], ids=["plain", "typed"])
+@pytest.mark.parametrize("read", [JsonObject, OperationView.model_validate], ids=["plain", "typed"])
 def test_a_terminal_shows_how_far_other_hosts_are(
     read: Callable[[dict[str, Any]], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")  # as a terminal has them
     host = {"host": "hv2", "state": "running", "reason": ""}
     operation = {"id": "1", "topology": "web", "kind": "apply", "generation": 1, "state": "running"}
-    seen = read({**operation, "step": "", "done": 0, "total": 0, "hosts": [Answer(host)]})
+    seen = read({**operation, "step": "", "done": 0, "total": 0, "hosts": [JsonObject(host)]})
     assert _watch(iter([seen]), seen) is seen
 
 
@@ -94,7 +94,7 @@ def test_a_log_has_the_plan_before_what_follows(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_settings_that_are_not_checked_take_any_text(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ANY_TEXT:
+    for name in FREE_TEXT_SETTINGS:
         monkeypatch.setenv(f"VSWITCHCTL_{name.upper()}", "no: such, thing")
     assert Settings().host == "no: such, thing"
 
@@ -107,13 +107,13 @@ def test_an_unknown_setting_without_a_value_is_refused_by_an_apply_too(cli: Comm
 
 
 @pytest.mark.parametrize("variable", ["", "VSWITCHCTL_RUN_DIR", "VSWITCHCTL_API_SOCKET"])
-def test_both_clients_ask_at_the_same_socket(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_both_modes_ask_at_the_same_socket(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("VSWITCHCTL_RUN_DIR", "VSWITCHCTL_API_SOCKET"):
         monkeypatch.setenv(name, "/here" if name == variable else "")
-    assert _plain_socket(Invocation()) == Settings().api_socket
+    assert _socket_without_validation(Invocation()) == Settings().api_socket
 
 
-def test_an_apply_imports_neither_the_typed_client_nor_rich() -> None:
+def test_an_apply_imports_neither_pydantic_nor_rich() -> None:
     program = (
         "import sys, vswitchctl.cli.main, vswitchctl.cli.apply; print(*filter(sys.modules.get, sys.modules))"
     )
@@ -121,26 +121,30 @@ def test_an_apply_imports_neither_the_typed_client_nor_rich() -> None:
     assert {"httpx", "pydantic", "rich", "yaml"} & set(result.stdout.split()) == set()
 
 
-class Typed:
-    """Notes what the typed client is asked."""
+def test_a_complete_apply_runs_without_pydantic(cli: CommandLine) -> None:
+    environment = {
+        name: value for name, value in cli.environment().items() if name != "VSWITCHCTL_TIME_SCALE"
+    }
+    command = [
+        sys.executable,
+        "-X",
+        "importtime",
+        "-m",
+        "vswitchctl.cli.main",
+        "apply",
+        "--yes",
+        cli.write_topology(),
+    ]
+    result = subprocess.run(
+        command, cwd=cli.directory, env=environment, capture_output=True, text=True, check=True
+    )
+    assert "in sync" in result.stdout
+    assert {"http.client", "httpx", "pydantic", "yaml"} & set(result.stderr.split()) == {"http.client"}
 
-    def __init__(self) -> None:
-        self.asked: list[str] = []
 
-    def plan(self, document: object, **_: object) -> str:
-        self.asked.append("plan")
-        return "typed"
-
-    def parsed(self, content: bytes, kind: type[Any]) -> Any:
-        self.asked.append("parsed")
-        return kind.model_validate_json(content)
-
-    @contextmanager
-    def reaching(self, silence: float) -> Iterator[None]:
-        try:
-            yield
-        except ConnectionError as error:
-            raise Unreachable("gone") from error
+def test_the_required_fields_exist_in_the_views() -> None:
+    assert PlanView.model_fields.keys() >= PLAN_FIELDS
+    assert OperationView.model_fields.keys() >= OPERATION_FIELDS
 
 
 @pytest.fixture
@@ -171,22 +175,22 @@ def answer(tmp_path: Path) -> Iterator[list[bytes]]:
 FILE = YamlFile("web.yaml", b"name: web")
 
 
-def test_answers_of_other_releases_and_refusals_go_to_the_typed_client(
+def test_older_replies_get_defaults_and_only_rate_limits_are_retried(
     tmp_path: Path, answer: list[bytes]
 ) -> None:
-    typed = Typed()
-    client = PlainClient(tmp_path / "s", lambda: typed)  # type: ignore[arg-type, return-value]
+    client = Client(tmp_path / "s", validate=False)
     older = b'{"topology": "web", "generation": 1, "changes": []}'
     answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(older), older))
     assert client.plan(FILE).findings == ()
     answer.append(b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n")
-    assert client.plan(FILE) == "typed"
-    assert typed.asked == ["parsed", "plan"]
+    answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(older), older))
+    assert client.plan(FILE).topology == "web"
     answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{}")
     with pytest.raises(Unreachable):
         client.plan(FILE)
     (tmp_path / "s").unlink()
-    assert client.plan(FILE) == "typed"
+    with pytest.raises(Unreachable, match="cannot connect"):
+        client.plan(FILE)
 
 
 @pytest.mark.parametrize("said", [b"", b"220 mail at your service\r\n", b"HTTP/1.1 200 OK\r\nServer: x"])
@@ -199,11 +203,11 @@ def test_what_is_no_answer_is_an_error(tmp_path: Path, answer: list[bytes], said
 def test_a_daemon_that_is_gone_after_an_apply_began_is_named(tmp_path: Path) -> None:
     socket = tmp_path / "s"
     with pytest.raises(Unreachable, match=r"cannot connect to the daemon at .*: sudo vswitchctl up"):
-        next(PlainClient(socket, lambda: Client(socket)).events("1", 5.0))
+        next(Client(socket, validate=False).events("1", 5.0))
 
 
 def test_an_answer_that_comes_before_the_file_was_read_is_heard(tmp_path: Path, answer: list[bytes]) -> None:
-    client = PlainClient(tmp_path / "s", Typed)  # type: ignore[arg-type, return-value]
+    client = Client(tmp_path / "s", validate=False)
     problem = b'{"type": "urn:vswitchctl:forbidden", "title": "no", "status": 403, "detail": "too much"}'
     answer.append(b"HTTP/1.1 403 Forbidden\r\nContent-Length: %d\r\n\r\n%s" % (len(problem), problem))
     with pytest.raises(Forbidden, match="too much"):

@@ -1,0 +1,173 @@
+"""HTTP connections to the daemon, over its Unix socket or over TLS.
+
+This module uses the standard library, because importing httpx takes longer than most requests. It ignores
+the proxy variables of the environment and follows no redirects, so a token goes only to the given address.
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+import struct
+import time
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property, partial
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, cast
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from vswitchctl.cli.common.remote import Remote
+
+IDLE_TIMEOUT: Final = 4.0
+"""The number of seconds for which an idle TLS connection may be used for another request."""
+
+READ_SIZE: Final = 1 << 16
+
+
+class ConnectError(ConnectionError):
+    """The connection could not be established, so the request was not sent."""
+
+
+class UnixConnection(HTTPConnection):
+    """An HTTP connection to a Unix socket."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__("vswitchctl")
+        self._path = path
+
+    def connect(self) -> None:
+        self.sock = socket.socket(socket.AF_UNIX)
+        # With Python's own timeout, connect(2) would fail at once while the daemon's accept queue is full.
+        timeval = struct.pack("ll", max(1, int(self.timeout or 0)), 0)
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeval)
+        try:
+            self.sock.connect(str(self._path))
+        except BlockingIOError as error:
+            raise TimeoutError(str(error)) from error
+
+
+class Response:
+    """An HTTP response. Reading its body raises TimeoutError, or ConnectionError if the body is truncated."""
+
+    def __init__(self, response: HTTPResponse) -> None:
+        self.status_code = response.status
+        self.headers = cast(Mapping[str, str], response.headers)
+        self.is_complete = False
+        self._response = response
+
+    @property
+    def is_error(self) -> bool:
+        return self.status_code >= HTTPStatus.BAD_REQUEST
+
+    @cached_property
+    def content(self) -> bytes:
+        return b"".join(self._read_chunks())
+
+    def iter_lines(self) -> Iterator[str]:
+        """Yield each line of the body as soon as the line has arrived."""
+        pending = bytearray()
+        for chunk in self._read_chunks():
+            pending += chunk
+            if b"\n" in chunk:
+                *lines, pending = pending.split(b"\n")
+                yield from (line.decode().rstrip("\r") for line in lines)
+        if pending:
+            yield pending.decode()
+
+    def _read_chunks(self) -> Iterator[bytes]:
+        is_gzip = self.headers.get("Content-Encoding") == "gzip"
+        decompressor = zlib.decompressobj(16 + zlib.MAX_WBITS)  # Adding 16 selects the gzip format.
+        with _report_failures_as(ConnectionError):
+            while chunk := self._response.read1(READ_SIZE):
+                yield decompressor.decompress(chunk) if is_gzip else chunk
+        if self._response.length:
+            raise ConnectionError("the reply is shorter than its Content-Length")
+        self.is_complete = True
+
+
+class Connections:
+    """The connections to one daemon. TLS connections are reused, because their handshake is slow."""
+
+    def __init__(self, daemon: Path | Remote) -> None:
+        """Prepare to connect. Raise UserError if a remote daemon's CA file, URL or token is invalid."""
+        self._is_local = isinstance(daemon, Path)
+        self._idle: list[tuple[HTTPConnection, float]] = []
+        self._create: Callable[[], HTTPConnection]
+        if isinstance(daemon, Path):
+            self._create = partial(UnixConnection, daemon)
+            self._headers = {"Connection": "close"}
+        else:
+            tls = daemon.tls()
+            self._create = partial(HTTPSConnection, *daemon.host_and_port(), context=tls)
+            self._headers = {"Authorization": f"Bearer {daemon.token()}", "Accept-Encoding": "gzip"}
+
+    def close(self) -> None:
+        while self._idle:
+            self._idle.pop()[0].close()
+
+    @contextmanager
+    def request(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes, timeout: float
+    ) -> Iterator[Response]:
+        """Send a request once, and yield the response. Raise ConnectError, ConnectionError or TimeoutError.
+
+        `timeout` limits each wait for the daemon, and not the duration of the whole response.
+        """
+        with ExitStack() as cleanup:
+            with _report_failures_as(ConnectError):
+                connection = self._take_idle() or self._create()
+                cleanup.callback(connection.close)
+                connection.timeout = timeout
+                if connection.sock is None:
+                    connection.connect()
+                connection.sock.settimeout(timeout)
+            # The daemon may refuse a request before it has read the body. Its response then gives the reason.
+            with suppress(ConnectionError), _report_failures_as(ConnectionError):
+                connection.request(method, target, body or None, {**self._headers, **headers})
+            with _report_failures_as(ConnectionError):
+                raw_response = connection.getresponse()
+            with raw_response:
+                self._check_framing(raw_response)
+                response = Response(raw_response)
+                yield response
+            if response.is_complete and not raw_response.will_close and not self._is_local:
+                cleanup.pop_all()
+                self._idle.append((connection, time.monotonic() + IDLE_TIMEOUT))
+
+    def _take_idle(self) -> HTTPConnection | None:
+        """Return an idle connection that has not expired and that the daemon has not closed."""
+        while self._idle:
+            connection, expiry = self._idle.pop()
+            poller = select.poll()
+            poller.register(connection.sock, select.POLLIN)
+            if time.monotonic() < expiry and not poller.poll(0):
+                return connection
+            connection.close()
+        return None
+
+    def _check_framing(self, response: HTTPResponse) -> None:
+        """Detect truncated headers, which http.client mistakes for a response with an empty body.
+
+        The daemon always sends a length or chunks. Only a reverse proxy may end a body by closing instead.
+        """
+        if response.length is None and not response.chunked:
+            with _report_failures_as(ConnectionError):
+                if self._is_local or not response.peek(1):
+                    raise ConnectionError("the headers of the reply are truncated")
+
+
+@contextmanager
+def _report_failures_as(error_class: type[ConnectionError]) -> Iterator[None]:
+    """Convert all errors of the socket, TLS and HTTP to one class, except for timeouts."""
+    try:
+        yield
+    except TimeoutError:
+        raise
+    except (OSError, HTTPException, UnicodeError, zlib.error) as error:
+        raise error_class(str(error)) from error
