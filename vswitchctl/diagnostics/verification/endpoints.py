@@ -11,8 +11,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
-import networkx as nx
-
 from vswitchctl.model.topology import (
     Bridge,
     EndpointNode,
@@ -108,6 +106,8 @@ class Parts:
 
     def of(self, network: str) -> dict[str, int]:
         """Switch -> number of its part."""
+        import networkx as nx
+
         if network not in self._of:
             components = nx.connected_components(segment(self._topology, network, self._links))
             self._of[network] = {
@@ -218,6 +218,8 @@ def routing_tables(topology: Topology) -> dict[str, RoutingTable]:
 def _bridges_near(topology: Topology, links: Wires) -> dict[str, tuple[str, ...]]:
     """Switch -> the Open vSwitch bridges that route its packets: itself, or those beside it."""
     bridges: dict[str, tuple[str, ...]] = {}
+    import networkx as nx
+
     graph = nx.Graph()
     graph.add_nodes_from(links.switches)
     graph.add_edges_from((a, b) for a, b, _ in links.trunks)

@@ -12,8 +12,6 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-import networkx as nx
-
 from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import Wires
@@ -77,6 +75,8 @@ def _number(*words: str) -> int:
 def _watched(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
     """One network for all uplinks on a physical LAN, the one that most carry, and another for the rest."""
     places = placement(topology)
+    import networkx as nx
+
     joined = nx.Graph(
         (uplink, lan)
         for uplinks in routed.values()

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-import networkx as nx
-
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.topology import (
     Bridge,
@@ -244,6 +242,8 @@ def linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
     between = [one for one in subject.wired if type(one.a) is LinuxBridge and type(one.b) is LinuxBridge]
     if not between:
         return
+    import networkx as nx
+
     joined: nx.Graph = nx.Graph()
     for wired in between:
         a, b = wired.link.ends

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import networkx as nx
 import yaml
 
 from vswitchctl.control_characters import escape_document, needs_escaping
@@ -18,6 +17,9 @@ from vswitchctl.topology.formats.implied_uplinks import with_lan_links
 from vswitchctl.topology.formats.yaml_source import trap
 from vswitchctl.topology.loading.marked_data import ODD_SPACES, MarkedDict, Place, Source, mark
 from vswitchctl.topology.validate import assemble
+
+if TYPE_CHECKING:
+    import networkx as nx
 
 
 def plain(topology: Topology) -> dict[str, Any]:
@@ -41,6 +43,8 @@ def to_networkx(topology: Topology) -> nx.MultiGraph:
     """
     data = plain(topology)
     nodes, links = data.pop("nodes", {}), data.pop("links", [])
+    import networkx as nx
+
     graph = nx.MultiGraph(**data)
     for name, attributes in nodes.items():
         graph.add_node(name, **attributes)
@@ -92,6 +96,8 @@ def dump_json(topology: Topology) -> str:
 
 def dump_node_link(topology: Topology) -> str:
     """networkx's node-link JSON (`nx.node_link_graph` reads it back)."""
+    import networkx as nx
+
     data = nx.node_link_data(to_networkx(topology), edges="links")
     return _as_json(data, indent=2) + "\n"
 
@@ -99,6 +105,8 @@ def dump_node_link(topology: Topology) -> str:
 def dump_graphml(topology: Topology) -> str:
     """GraphML (`nx.read_graphml` reads it back); lists and mappings are JSON texts in it."""
     graph = to_networkx(topology)
+    import networkx as nx
+
     flat = nx.MultiGraph(**{key: _scalar(value) for key, value in graph.graph.items()})
     flat.add_nodes_from((name, _scalars(data)) for name, data in graph.nodes(data=True))
     flat.add_edges_from((a, b, key, _scalars(data)) for a, b, key, data in graph.edges(keys=True, data=True))

@@ -7,8 +7,6 @@ import traceback
 from pathlib import Path as FilePath
 from typing import Any
 
-import networkx as nx
-
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.builder import TopologyBuilder
 from vswitchctl.topology.document import Document
@@ -46,6 +44,8 @@ def document_of(value: Any, source: Source) -> Document:
     """The Document of a builder, a Topology or a networkx graph."""
     if isinstance(value, TopologyBuilder):
         return value.document()
+    import networkx as nx
+
     if isinstance(value, nx.Graph):
         return load_networkx(value, source.place.file)
     if isinstance(value, Topology):

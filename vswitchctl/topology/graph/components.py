@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
 
-import networkx as nx
-
 T = TypeVar("T", bound=Hashable)
 
 
@@ -18,6 +16,8 @@ def components(edges: Iterable[tuple[T, T]], nodes: Iterable[T] = ()) -> list[se
     edges = list(edges)
     if not edges:
         return [{node} for node in dict.fromkeys(nodes)]
+    import networkx as nx
+
     graph = nx.Graph()
     graph.add_nodes_from(nodes)
     graph.add_edges_from(edges)

@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-import networkx as nx
-
 from vswitchctl.model.topology import LinuxBridge, Topology, split_end
 from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.graph.paths import Wires
@@ -44,6 +42,8 @@ class Partitions:
         linux, members = self._linux.get(network, ()), self._links.members(network)
         if not linux and not members:
             return self.backbone.get
+        import networkx as nx
+
         joined: nx.Graph = nx.Graph((lan, self.backbone.get(switch, switch)) for switch, lan in members)
         for name in linux:
             joined.add_node(name)

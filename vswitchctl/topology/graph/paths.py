@@ -25,9 +25,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import chain
-from typing import NamedTuple
-
-import networkx as nx
+from typing import TYPE_CHECKING, NamedTuple
 
 from vswitchctl.model.topology import (
     Bridge,
@@ -45,6 +43,9 @@ from vswitchctl.topology.queries.nat import sharing_routers
 from vswitchctl.topology.queries.routing import networks_of, outer_router, routers_of
 from vswitchctl.topology.queries.virtual_ips import floating_ranges
 
+if TYPE_CHECKING:
+    import networkx as nx
+
 Hop = tuple[str, str]
 """A link between two switches: their names in order."""
 
@@ -56,6 +57,8 @@ def _graph_type() -> type[nx.Graph]:
     networkx keeps views in a graph that refer to it. A compile pauses the collector of such cycles, and
     exempts from it what there is at its end: each added node left some graphs in the daemon's memory.
     """
+    import networkx as nx
+
     views = nx.classes.reportviews
     return type(
         "Graph", (nx.Graph,), {"edges": property(views.EdgeView), "degree": property(views.DegreeView)}
@@ -327,6 +330,8 @@ def _spanning_forest(graph: nx.Graph) -> nx.Graph:
     for a, b, cost in graph.edges(data="cost"):
         linux = graph.nodes[a]["linux"] or graph.nodes[b]["linux"]
         weighted.add_edge(a, b, cost=cost, weight=cost + penalty * linux - (is_lan(a) or is_lan(b)))
+    import networkx as nx
+
     return nx.minimum_spanning_tree(weighted, algorithm="kruskal")
 
 
@@ -353,6 +358,8 @@ def joins_by_linux_bridges(topology: Topology, network: str, links: Wires) -> bo
 def _linux_transit(tree: nx.Graph, graph: nx.Graph) -> bool:
     """Whether some group of Linux bridges joins Open vSwitch bridges by more than one link of the tree."""
     linux = _linux(graph, tree)
+    import networkx as nx
+
     groups = nx.connected_components(tree.subgraph(linux))
     return any(sum(n not in linux for name in group for n in tree.neighbors(name)) > 1 for group in groups)
 
@@ -375,6 +382,8 @@ def _next_hops(
 ) -> dict[tuple[str, str], str]:
     """Next hops from every source to every destination, along shortest paths, ties by name."""
     hops: dict[tuple[str, str], str] = {}
+    import networkx as nx
+
     for destination in destinations:
         before, _ = nx.dijkstra_predecessor_and_distance(paths, destination, weight="cost")
         walk = [name for name in sorted(sources) if name in before and name != destination]

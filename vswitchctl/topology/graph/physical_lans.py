@@ -12,11 +12,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from itertools import chain
-
-import networkx as nx
+from typing import TYPE_CHECKING
 
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
+
+if TYPE_CHECKING:
+    import networkx as nx
 
 Lans = Mapping[str, Mapping[str, str]]
 """Network -> uplink -> the LAN that it leads to, by its vertex: see `is_lan`."""
@@ -61,4 +63,6 @@ def networks_of(uplink: Uplink) -> Collection[str]:
 def parts(forest: nx.Graph) -> Mapping[str, int]:
     """Switch -> number of its part of the spanning forest without the LANs."""
     without = forest.subgraph([name for name in forest if not is_lan(name)])
+    import networkx as nx
+
     return {name: number for number, part in enumerate(nx.connected_components(without)) for name in part}

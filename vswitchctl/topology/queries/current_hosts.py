@@ -11,8 +11,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import NamedTuple, cast
 
-import networkx as nx
-
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.state.intent import Stored
@@ -105,6 +103,8 @@ def whereabouts(moves: Iterable[Move], home: str, base: str) -> str:
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     if not valid:
         return home
+    import networkx as nx
+
     handed = nx.DiGraph((move.host, move.to) for move in valid)
     had = {home, *(nx.descendants(handed, home) if home in handed else ())}
     return next((move.to for move in valid if move.host in had), home)
