@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.document import Finding
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.foreign_attributes import or_import
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
 from vswitchctl.topology.nearest import nearest
-
-if TYPE_CHECKING:
-    from vswitchctl.topology.formats.graph_source import AttributedGraph
 
 _SLIP: Final = 0.75
 """Minimum similarity of a misspelt kind: 'brigde' has it, 'router' has not."""

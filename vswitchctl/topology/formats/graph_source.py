@@ -8,13 +8,13 @@ Attributes may be the model's own (`interfaces`, ...) or the short form for draw
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
 from pathlib import PurePath
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from vswitchctl.model.document.declaration import declared_keys
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Link, Topology
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Written
 from vswitchctl.topology.formats.drawn_graph import apply_defaults, is_foreign, warn_of_drawn, without_repeats
 from vswitchctl.topology.formats.foreign_attributes import (
     DRAWING,
@@ -45,50 +45,6 @@ NESTED: Final = frozenset(
     if (declared.containers or declared.models) and name not in ("nodes", "links")
 ) | {"subnets"}
 """Attributes that hold lists or mappings; as a text (GraphML has scalars only) they are JSON."""
-
-
-class Written(str):
-    """A text with the same line breaks as in the file. line: the one where it begins."""
-
-    __slots__ = ("line",)
-
-    def __new__(cls, text: str, line: int) -> Written:
-        self = super().__new__(cls, text)
-        self.line = line
-        return self
-
-    line: int
-
-
-class Edge(NamedTuple):
-    """ports: of GraphML, '' where the edge names none."""
-
-    source: str
-    target: str
-    attributes: MarkedDict
-    ports: tuple[str, str] = ("", "")
-
-
-class Hyperedge(NamedTuple):
-    """ends: the id of each vertex, with the port there."""
-
-    ends: tuple[tuple[str, str], ...]
-    attributes: MarkedDict
-
-
-@dataclass(slots=True)
-class AttributedGraph:
-    """A graph as read: its own attributes, those of each vertex by id, and those of each edge.
-
-    boxes: vertices that a drawing puts around others, without attributes of a topology.
-    """
-
-    attributes: MarkedDict
-    vertices: MarkedDict = field(default_factory=lambda: MarkedDict(Place("graph")))
-    edges: list[Edge] = field(default_factory=list)
-    hyperedges: list[Hyperedge] = field(default_factory=list)
-    boxes: dict[str, MarkedDict] = field(default_factory=dict)
-    directed: bool = False
 
 
 def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:

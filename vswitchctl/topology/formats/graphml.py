@@ -6,8 +6,9 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import Final
 
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge, Written
 from vswitchctl.topology.formats.expansion import defaults_error
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, Hyperedge, Written, topology_data
+from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, Source, shown
 

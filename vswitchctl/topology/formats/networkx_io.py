@@ -11,8 +11,9 @@ import yaml
 from vswitchctl.control_characters import escape_document, needs_escaping
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.topology.document import Document
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.foreign_attributes import ORDER
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, topology_data
+from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.implied_uplinks import with_lan_links
 from vswitchctl.topology.formats.yaml_source import trap
 from vswitchctl.topology.loading.marked_data import ODD_SPACES, MarkedDict, Place, Source, mark

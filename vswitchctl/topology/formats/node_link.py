@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.foreign_attributes import SECTIONS, or_import
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, topology_data
+from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, shown
 from vswitchctl.topology.nearest import one_of
 

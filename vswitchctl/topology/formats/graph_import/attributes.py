@@ -10,11 +10,11 @@ from typing import Any, Final
 
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import split_end
+from vswitchctl.topology.formats.attributed_graph import Edge
 from vswitchctl.topology.formats.foreign_attributes import ORDER, SHORT
 from vswitchctl.topology.formats.graph_import.costs import WEIGHTS, weights
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, says_host
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.formats.graph_source import Edge
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")

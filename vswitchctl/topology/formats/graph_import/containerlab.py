@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Hyperedge
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Hyperedge
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList
 
 _HOSTS: Final = ("linux", "host", "ext-container", "k8s-kind", "generic_vm")

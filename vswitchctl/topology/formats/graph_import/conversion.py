@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vswitchctl.topology.document import Document
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.drawn_graph import apply_defaults
 from vswitchctl.topology.formats.foreign_attributes import SECTIONS
 from vswitchctl.topology.formats.graph_import.attributes import (
@@ -19,7 +20,7 @@ from vswitchctl.topology.formats.graph_import.hosts import give_interfaces
 from vswitchctl.topology.formats.graph_import.names import rename
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_import.reading import read_graph
-from vswitchctl.topology.formats.graph_source import AttributedGraph, topology_data
+from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.naming import as_name
 from vswitchctl.topology.load import place_of_file
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source

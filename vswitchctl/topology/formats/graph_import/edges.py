@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge
 from vswitchctl.topology.formats.graph_import.costs import whole_costs
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge, Hyperedge
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 
 

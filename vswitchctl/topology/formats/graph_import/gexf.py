@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import networkx as nx
 
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source, mark, shown
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Edge
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
 
 _NODES: Final = ("nodes", "vertices")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.drawn_graph import COUNTED_ID
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.formats.graph_source import AttributedGraph
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.loading.marked_data import MarkedDict
 

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator
 from fnmatch import filter as matching_names
 from typing import Any, Final
 
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Hyperedge
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.formats.graph_source import AttributedGraph, Hyperedge
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place
 
 _HOST_DEVICES: Final = ("linux",)

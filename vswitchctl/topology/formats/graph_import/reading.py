@@ -6,13 +6,13 @@ import re
 from pathlib import Path
 from typing import Any, Final
 
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.graph_import.containerlab import read_containerlab
 from vswitchctl.topology.formats.graph_import.gexf import read_gexf
 from vswitchctl.topology.formats.graph_import.gml import read_gml
 from vswitchctl.topology.formats.graph_import.json_graph import read_json_graph
 from vswitchctl.topology.formats.graph_import.netlab import read_netlab
 from vswitchctl.topology.formats.graph_import.notes import Notes
-from vswitchctl.topology.formats.graph_source import AttributedGraph
 from vswitchctl.topology.formats.graphml import parse_graphml
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.lab_files import program_of
