@@ -8,10 +8,10 @@ from ipaddress import ip_address, ip_interface, ip_network
 from vswitchctl.diagnostics.flows.packet_fields import Headers, of_version, protocol_word
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
-from vswitchctl.features.dhcp.trace import addresses_of_service
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
+from vswitchctl.topology.queries.dhcp import addresses_of_service
 from vswitchctl.topology.queries.nat import outer_owner, sharing_routers
 from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders

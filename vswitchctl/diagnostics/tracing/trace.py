@@ -15,6 +15,10 @@ from vswitchctl.diagnostics.tracing.bridge_firewall import with_remark
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, state_of
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    TracedService,
+    TraceHooks,
+)
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
 from vswitchctl.diagnostics.tracing.packet import (
@@ -35,8 +39,7 @@ from vswitchctl.diagnostics.tracing.stages.summary import stages_of
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.features.dhcp.trace import as_dhcp_request, is_served, reply_addresses
-from vswitchctl.model.device_names import service_end
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.health import ReadHealth
@@ -80,8 +83,8 @@ class TraceService:
         hosts.meet(request.source)
         source = in_network(find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers)
         _refuse_long(source, request.size)
-        if source.is_end:
-            request, headers = as_dhcp_request(request, headers, source.mac)
+        for service in _services() if source.is_end else ():
+            request, headers = service.complete_request(request, headers, source.mac)
         to = _destination(hosts, source, request, headers)
         holders = _holders(hosts, source, request.to)
         to = None if holders else to
@@ -96,8 +99,9 @@ class TraceService:
             goal = Destination(frozenset(), anything=True)
         name = request.to or "" if to is None else to.end
         forth, walk = _way(hosts, packet, source, name, goal, told=_told(request, packet))
-        if forth.verdict == "delivered" and forth.reached == (service_end(source.network),):
-            return _served(hosts, packet, source, name, forth, walk)
+        for service in _services():
+            if forth.verdict == "delivered" and forth.reached == (service.endpoint(source.network),):
+                return _served(service, hosts, packet, source, name, forth, walk)
         if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED:
             forth = _to_undeclared(forth, source, name)
         if (goal.anything and not is_group) or goal.floating or _outer_endpoint(walk, source, name):
@@ -122,28 +126,31 @@ def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
     return TraceView(source=source.end, to=to, sentence=sentence, delivered=good, forth=forth, back=reply)
 
 
-def _served(hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, walk: Walk) -> TraceView:
-    """Return the result for a packet that the flows deliver to the DHCP and DNS service."""
-    served = is_served(packet.fields)
+def _services() -> list[TracedService]:
+    return [service for hooks in load_hooks(TraceHooks).values() for service in hooks.services]
+
+
+def _served(
+    service: TracedService, hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, walk: Walk
+) -> TraceView:
+    """Return the result for a packet that the flows deliver to a service of its network."""
+    sentence = service.explain_refusal(source.network, packet.fields)
+    served = not sentence
     if not served:
-        sentence = (
-            f"dropped by the DHCP and DNS service of network {source.network}: the service accepts only "
-            "DHCP, DNS and ping"
-        )
         refusal = forth.stages[-1].model_copy(update={"text": sentence, "stops": True})
         stages = (*forth.stages[:-1], refusal)
         forth = forth.model_copy(update={"verdict": "dropped", "sentence": sentence, "stages": stages})
     if not served or not packet.has_answer:
         return TraceView(source=source.end, to=to, sentence=forth.sentence, delivered=served, forth=forth)
-    end = service_end(source.network)
+    end = service.endpoint(source.network)
     bridge, port = walk.exits[end][0][:2]
-    service = Sender(
+    server = Sender(
         source.stored, end, bridge, port, entity=f"networks/{source.network}", inside=source.network
     )
-    fields = packet.turned(source, "").fields | reply_addresses(
+    fields = packet.turned(source, "").fields | service.reply_addresses(
         source.topology, source.network, packet.fields
     )
-    reply, _ = _way(hosts, Packet(fields), service, source.end, _goal(service, source), walk)
+    reply, _ = _way(hosts, Packet(fields), server, source.end, _goal(server, source), walk)
     return _with_reply(source, to, forth, reply)
 
 
@@ -238,7 +245,7 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
 
     Besides the uplinks, the goal can be the network's service or an endpoint that is the next hop of a route.
     """
-    if service_end(source.network) in walk.reached:
+    if any(service.endpoint(source.network) in walk.reached for service in _services()):
         return Destination(frozenset(), anything=True), address
     if end := _outer_endpoint(walk, source, address):
         return Destination(frozenset({end})), end

@@ -2,77 +2,28 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping, Set
+from collections.abc import Set
 from dataclasses import replace
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.decision import Decision, Drop, FlowOrigins
 from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    TraceHooks,
+)
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.features.port_security.trace import refusal
-from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, INSIDE_SOURCE_RULE
-from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.trace import Hop, Verdict
+from vswitchctl.feature import load_hooks
+from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline import cookies
-from vswitchctl.pipeline.ip import ETHERNET
-from vswitchctl.pipeline.punt import MAGIC, Opcode
-from vswitchctl.pipeline.registers import PUNT_REASON
 from vswitchctl.pipeline.tables import (
-    ACL_FROM,
-    ACL_TO,
     CLASSIFY,
-    COMMIT_FROM,
-    COMMIT_TO,
-    CT_FROM,
-    CT_TO,
-    FLOATING,
-    FLOATING_KNOWN,
     FLOOD,
     L2_LOOKUP,
-    MTU,
-    NAT_IN,
-    NAT_IN_DONE,
-    NAT_OUT_DONE,
-    NEIGHBOUR,
-    OUTPUT,
-    PORT_SECURITY,
-    ROUTE,
-    SOURCE_ADDRESS,
 )
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.pipeline.words import Names, action_words, match_words, table_word
-from vswitchctl.topology.queries.routing import router_of
-
-ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
-CT_TABLES = frozenset({CT_FROM.id, CT_TO.id})
-COMMIT_TABLES = frozenset({COMMIT_FROM.id, COMMIT_TO.id})
-POLICY = ACL_TABLES | COMMIT_TABLES
-ROUTES = frozenset({ROUTE.id, MTU.id})
-_ONE_WAY = (
-    "if the other direction of the connection takes a different path, allow the traffic with rules that "
-    "have 'stateful: false'"
-)
-"""A connection is invalid to conntrack where it sees the packets of one direction alone."""
-
-_MEASURE = re.compile(r"check_pkt_larger\((\d+)\)")
-_REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
-_REJECTS = re.compile(
-    rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
-)
-"""A packet-in that has the daemon answer the sender; behind a rule there may be others."""
-
-
-class Decision(NamedTuple):
-    """A verdict. `decided` is the step that decided, if any. `reason` says why that step drops the packet."""
-
-    verdict: Verdict
-    sentence: str
-    decided: int | None
-    loss: Loss | None = None
-    reason: str = ""
 
 
 class Destination(NamedTuple):
@@ -89,19 +40,11 @@ class Destination(NamedTuple):
     floating: str = ""
 
 
-class Judge:
-    """Finds the verdict on packets. owners: cookie without its rule -> entity."""
-
-    def __init__(self, names: HostNames, owners: Mapping[int, Owner]) -> None:
-        self._names = names
-        self._owners = owners
-
-    def owner(self, step: TraceStep) -> tuple[Owner, int] | None:
-        """Entity and rule of a flow of ours."""
-        return cookies.resolve(step.cookie, self._owners)
+class Judge(FlowOrigins):
+    """Finds the verdict on a packet. The features explain the decisions of their own tables."""
 
     def hop(self, step: TraceStep) -> Hop:
-        names = self._names.of_bridge(step.bridge) if step.bridge in self._names.bridges else Names()
+        names = self.names.of_bridge(step.bridge) if step.bridge in self.names.bridges else Names()
         cause = self.owner(step)
         does = action_words(",".join(step.actions), names)
         match = "nothing matched" if step.priority is None else match_words(step.match, names)
@@ -115,7 +58,7 @@ class Judge:
             cookie=f"0x{step.cookie:016x}" if step.cookie else "",
             entity=cause[0].text if cause else "",
             rule=cookies.shown_rule(*cause) if cause else 0,
-            source=self._names.source(*cause) if cause else None,
+            source=self.names.source(*cause) if cause else None,
         )
 
     def judge(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
@@ -146,7 +89,7 @@ class Judge:
         if walk.ends:
             last = max(walk.ends, key=lambda one: _weight(walk.steps[one]))
             bridge = walk.steps[last].bridge
-            if bridge not in self._names.bridges:
+            if bridge not in self.names.bridges:
                 sentence = f"dropped on bridge {bridge}, which vswitchctl does not manage"
                 return Decision("dropped", sentence, last, reason="vswitchctl does not manage this bridge")
             decision = self._ended(walk, last, packet, source)
@@ -177,47 +120,28 @@ class Judge:
         """Delivered, by the last rule that allowed it. Named is also what translated it (NAT)."""
         for one in walk.translations:
             cause = self.owner(walk.steps[one.step])
-            sentence += f", {one.text}" + (self._line(*cause) if cause else "")
-        for number in reversed(walk.way_to(step)):
-            met = walk.steps[number]
-            cause = self.owner(met)
-            if met.table in ACL_TABLES and cause and cause[1]:
+            sentence += f", {one.text}" + (self.line(*cause) if cause else "")
+        for hooks in load_hooks(TraceHooks).values():
+            number = hooks.find_allowing_step(self, walk, step) if hooks.find_allowing_step else None
+            if number is not None and (cause := self.owner(walk.steps[number])):
                 sentence = f"{sentence}, allowed by {self.rule_words(*cause)}"
                 return Decision("delivered", with_unresolved(sentence, walk), number)
         return Decision("delivered", with_unresolved(sentence, walk), None)
-
-    def rule_words(self, owner: Owner, rule: int) -> str:
-        """'acl web rule 3 (two-tenants.yaml:31)'."""
-        section, _, name = owner.entity.partition("/")
-        noun = {"acls": "acl", "routers": "router", "networks": "network", "nodes": "bridge"}.get(section, "")
-        words = {"routers": f" route {rule}"} if rule < FLOATING_RULE else {"routers": ""}
-        part = words.get(section, f" rule {rule}") if rule else ""
-        return f"{noun} {name}".strip() + part + self._line(owner, rule)
-
-    def _line(self, owner: Owner, rule: int = 0) -> str:
-        source = self._names.source(owner, rule)
-        return f" ({source})" if source else ""
 
     def _ended(self, walk: Walk, last: int, packet: Packet, source: Sender) -> Decision:
         step = walk.steps[last]
         if last in walk.mirror_ports:
             return Decision("dropped", _mirror_sentence(walk.mirror_ports[last], step.bridge), None)
+        drop = Drop(self, walk, last, packet, source)
         if is_foreign(step):
-            reason = "a flow that vswitchctl did not install drops the packet"
-            return Decision("dropped", f"dropped on bridge {step.bridge}: {reason}", last, reason=reason)
-        if step.table in POLICY:
-            return self._by_policy(walk, last)
-        if step.table == MTU.id:
-            return self._too_large(walk, last, source)
-        if step.table in (PORT_SECURITY.id, SOURCE_ADDRESS.id):
-            sender, refused = refusal(step, packet.fields, source)
-            reason = refused + self._line(sender.owner)
-            return Decision("dropped", f"dropped by port security: {reason}", last, reason=reason)
-        reason = self._drop_reason(walk, last, packet, source)
-        return Decision("dropped", f"dropped on bridge {step.bridge}: {reason}", last, reason=reason)
+            return drop.with_reason("a flow that vswitchctl did not install drops the packet")
+        for hooks in load_hooks(TraceHooks).values():
+            if step.table in hooks.drops and (decision := hooks.drops[step.table](drop)):
+                return decision
+        return drop.with_reason(self._drop_reason(walk, last, packet, source))
 
     def _drop_reason(self, walk: Walk, last: int, packet: Packet, source: Sender) -> str:
-        """Return the reason for a drop that neither an ACL nor port security has caused."""
+        """Return the reason for a drop that no feature explains."""
         step = walk.steps[last]
         cause = self.owner(step)
         if step.table == CLASSIFY.id:
@@ -227,27 +151,11 @@ class Judge:
                 if tag
                 else f"no network accepts untagged frames from {source.end}"
             )
-            reason += self._line(source.owner)
+            reason += self.line(source.owner)
         elif step.table in (L2_LOOKUP.id, FLOOD.id):
             mac = packet.fields.get("dl_dst", "")
             network = f"network {source.network}" if source.network else "the packet's network"
             reason = f"{network} has no endpoint with MAC address {mac}"
-        elif step.table == ROUTE.id:
-            name = router_of(source.topology).get(source.network, "")
-            router = self.rule_words(Owner(source.topology.name, f"routers/{name}"), 0)
-            to = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
-            reason = f"{router} does not forward packets to address {to}"
-        elif step.table in (NAT_IN.id, NAT_IN_DONE.id, NAT_OUT_DONE.id) and cause:
-            reason = self._untranslated(step, *cause)
-        elif step.table == FLOATING_KNOWN.id:
-            reason = self._unheard(walk, last, packet)
-        elif step.table == OUTPUT.id and "dl_dst=" in step.match:
-            reason = (
-                "the packet is addressed to the MAC address and UDP port of this host's tunnel endpoint. "
-                "Such packets are dropped to prevent forged tunnel traffic"
-            )
-        elif step.table in (NEIGHBOUR.id, FLOATING.id):
-            reason = "no interface in the destination network has the destination address"
         else:
             reason = (
                 f"the packet is dropped by an OpenFlow flow that implements {self.rule_words(*cause)}"
@@ -256,93 +164,9 @@ class Judge:
             )
         return reason
 
-    def _untranslated(self, step: TraceStep, owner: Owner, rule: int) -> str:
-        """Return the reason why a NAT table dropped the packet."""
-        router = self.rule_words(owner, 0)
-        if rule == INSIDE_SOURCE_RULE:
-            return (
-                "the packet comes from outside, but its source address belongs to an inside network of "
-                f"{router}"
-            )
-        if step.table != NAT_OUT_DONE.id and FLOATING_RULE < rule < FORWARD_RULE:
-            return "the target of this floating IP matches no VM yet" + self._line(owner, rule)
-        if step.table != NAT_OUT_DONE.id:
-            return f"{router} has no NAT connection and no port forward that matches the packet"
-        if rule == EXHAUSTED_RULE:
-            return f"{router} has no free NAT port for the packet, or has reached its connection limit"
-        return f"{router} has no outside address to use as the packet's NAT source address"
 
-    def _unheard(self, walk: Walk, last: int, packet: Packet) -> str:
-        """For an unresolved floating address, or a route with such a next hop."""
-        owners = [
-            self.owner(walk.steps[number])
-            for number in walk.way_to(last)
-            if walk.steps[number].table in ROUTES
-        ]
-        route = next((owner_of_step for owner_of_step in owners if owner_of_step and owner_of_step[1]), None)
-        address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
-        target = address if route is None else f"the next hop of {self.rule_words(*route)}"
-        return (
-            f"no interface has announced {target} by ARP or neighbour discovery; the gateway will try to "
-            "resolve the address when real traffic is sent to that address"
-        )
-
-    def _too_large(self, walk: Walk, last: int, source: Sender) -> Decision:
-        """Exceeds an MTU: that of the network or route of the flow before, which measured it."""
-        route = walk.steps[walk.before[last]]
-        longest = _MEASURE.search(" ".join(route.actions))
-        cause = self.owner(route)
-        entity = self.rule_words(*cause) if cause else "the next network"
-        problem = (
-            f"the packet is too large: {entity} accepts packets of at most {int(longest[1]) - ETHERNET} bytes"
-            if longest
-            else f"the packet is too large for {entity}"
-        )
-        return Decision(
-            "rejected",
-            f"{problem}, so the gateway sends an ICMP error to {source.end}",
-            last,
-        )
-
-    def _by_policy(self, walk: Walk, last: int) -> Decision:
-        """Verdict of the ACLs: a rule, or default deny; later tables only carry it out."""
-        path = walk.way_to(last)
-        number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
-        step = walk.steps[number]
-        # A packet-in of the rule itself is for its log; one of a later table, to answer the sender.
-        actions = [
-            action
-            for index in path
-            if walk.steps[index].table in COMMIT_TABLES
-            for action in walk.steps[index].actions
-        ]
-        rejects = walk.steps[last].table in COMMIT_TABLES and any(map(_REJECTS.search, actions))
-        cause = self.owner(step)
-        verdict: Verdict = "blocked"
-        if cause and cause[0].entity.startswith("acls/") and cause[1]:
-            verdict = "rejected" if rejects else "blocked"
-            return Decision(verdict, f"{verdict} by {self.rule_words(*cause)}", number)
-        entering = next(
-            (index for index in reversed(path[: path.index(number)]) if walk.steps[index].table in CT_TABLES),
-            None,
-        )
-        guarded = self.owner(walk.steps[entering]) if entering is not None else None
-        guarded = guarded or self._names.guarded(step.bridge, walk.zone)
-        end = guarded[0].entity.partition("/")[2] if guarded else step.bridge
-        line = self._line(guarded[0]) if guarded else ""
-        direction = "outbound" if step.table == ACL_FROM.id else "inbound"
-        if step.priority:
-            state = match_words(step.match, self._names.of_bridge(step.bridge))
-            sentence = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'"
-            advice = [_ONE_WAY] if "invalid" in state.split(" and ") else []
-            return Decision(verdict, "; ".join([sentence + line, *advice]), number)
-        return Decision(
-            verdict, f"blocked by the ACLs of {end}: no {direction} rule allows the packet" + line, number
-        )
-
-
-MOST_SPOKEN = 6
-"""Ends of a flood that a sentence names."""
+MAX_NAMED_ENDPOINTS = 6
+"""A verdict names at most this many of the endpoints that a flooded packet reaches."""
 
 
 def is_foreign(step: TraceStep) -> bool:
@@ -373,10 +197,11 @@ def end_words(end: str) -> str:
 
 def _spoken(ends: Set[str]) -> str:
     names = [end_words(end) for end in sorted(ends)]
-    suffix = f" and {len(names) - MOST_SPOKEN} more" if len(names) > MOST_SPOKEN else ""
-    return ", ".join(names[:MOST_SPOKEN]) + suffix
+    suffix = f" and {len(names) - MAX_NAMED_ENDPOINTS} more" if len(names) > MAX_NAMED_ENDPOINTS else ""
+    return ", ".join(names[:MAX_NAMED_ENDPOINTS]) + suffix
 
 
 def _weight(step: TraceStep) -> int:
     """Rank of a drop where there are several: a rule before a lookup, a later table first."""
-    return step.table + (1000 if step.table in POLICY else 0)
+    is_policy = any(step.table in hooks.policy_tables for hooks in load_hooks(TraceHooks).values())
+    return step.table + (1000 if is_policy else 0)

@@ -11,13 +11,14 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.inventory.views import topology_view
+from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import answer_mac
 from vswitchctl.diagnostics.tracing.path import Command, Walker, of_answer
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
-from vswitchctl.diagnostics.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assumptions import assumptions
 from vswitchctl.diagnostics.verification.batches import Following, together

@@ -1,19 +1,62 @@
-"""Derive the stages of ACLs and rate limits from the steps of a trace."""
+"""Explain how the ACLs allow, block or reject a traced packet."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
-from vswitchctl.diagnostics.tracing.packet import BROADCAST
+from vswitchctl.diagnostics.tracing.decision import Decision, Drop, FlowOrigins
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    StageDefinition,
+    StageSteps,
+    TraceHooks,
+)
 from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.views.trace import Stage, StageKind
-from vswitchctl.pipeline.registers import ACL_SET
-from vswitchctl.pipeline.tables import ACL_FROM, ACL_TO, QOS_FROM, QOS_TO, STORM, UNKNOWN_STORM
-from vswitchctl.plurals import counted
+from vswitchctl.model.views.trace import Stage, StageKind, Verdict
+from vswitchctl.pipeline.punt import MAGIC, Opcode
+from vswitchctl.pipeline.registers import ACL_SET, PUNT_REASON
+from vswitchctl.pipeline.tables import (
+    ACL_FROM,
+    ACL_SET_FROM,
+    ACL_SET_TO,
+    ACL_TO,
+    COMMIT_FROM,
+    COMMIT_TO,
+    CT_FROM,
+    CT_TO,
+)
+from vswitchctl.pipeline.words import match_words
+
+ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
+CT_TABLES = frozenset({CT_FROM.id, CT_TO.id})
+COMMIT_TABLES = frozenset({COMMIT_FROM.id, COMMIT_TO.id})
+POLICY = ACL_TABLES | COMMIT_TABLES
+_ONE_WAY = (
+    "if the other direction of the connection takes a different path, allow the traffic with rules that "
+    "have 'stateful: false'"
+)
+"""A connection is invalid to conntrack where it sees the packets of one direction alone."""
+_REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
+_REJECTS = re.compile(
+    rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
+)
+"""A packet-in that has the daemon answer the sender; behind a rule there may be others."""
 
 
-def acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
+def _outbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    if steps.sender:
+        yield _acl_stage(context, steps.numbers, steps.sender, inbound=False)
+
+
+def _inbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    receiver = context.receiver(steps.last_on_bridge)
+    if context.topology.interface(receiver) is not None:
+        yield _acl_stage(context, steps.numbers, receiver, inbound=True)
+
+
+def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
     """Return the stage for the steps that a packet takes through the ACL tables of one direction."""
     kind: StageKind = "inbound-acl" if inbound else "outbound-acl"
     rules = [number for number in steps if context.walk.steps[number].table in (ACL_FROM.id, ACL_TO.id)]
@@ -58,37 +101,59 @@ def _without_rule(context: Context, number: int, end: str, direction: str) -> st
     return f"the packet is allowed, because there is no {direction} rule in {acls}"
 
 
-def limit_stage(context: Context, number: int) -> Stage | None:
-    """Return the stage of a step that passes the packet through a meter.
+def _explain_drop(drop: Drop) -> Decision:
+    """Name the rule or the default that denies the packet. Later tables only carry out that decision."""
+    origins, walk, last = drop.origins, drop.walk, drop.last
+    path = walk.way_to(last)
+    number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
+    step = walk.steps[number]
+    # A packet-in of the rule itself is for its log; one of a later table, to answer the sender.
+    actions = [
+        action
+        for index in path
+        if walk.steps[index].table in COMMIT_TABLES
+        for action in walk.steps[index].actions
+    ]
+    rejects = walk.steps[last].table in COMMIT_TABLES and any(map(_REJECTS.search, actions))
+    cause = origins.owner(step)
+    verdict: Verdict = "blocked"
+    if cause and cause[0].entity.startswith("acls/") and cause[1]:
+        verdict = "rejected" if rejects else "blocked"
+        return Decision(verdict, f"{verdict} by {origins.rule_words(*cause)}", number)
+    entering = next(
+        (index for index in reversed(path[: path.index(number)]) if walk.steps[index].table in CT_TABLES),
+        None,
+    )
+    guarded = origins.owner(walk.steps[entering]) if entering is not None else None
+    guarded = guarded or origins.names.guarded(step.bridge, walk.zone)
+    end = guarded[0].entity.partition("/")[2] if guarded else step.bridge
+    line = origins.line(guarded[0]) if guarded else ""
+    direction = "outbound" if step.table == ACL_FROM.id else "inbound"
+    if step.priority:
+        state = match_words(step.match, origins.names.of_bridge(step.bridge))
+        sentence = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'"
+        advice = [_ONE_WAY] if "invalid" in state.split(" and ") else []
+        return Decision(verdict, "; ".join([sentence + line, *advice]), number)
+    return Decision(
+        verdict, f"blocked by the ACLs of {end}: no {direction} rule allows the packet" + line, number
+    )
 
-    A trace cannot tell whether the meter would drop the packet, because that depends on the current rate.
-    """
-    step, cause = context.walk.steps[number], context.cause(number)
-    if cause is None or not any(action.startswith("meter:") for action in step.actions):
-        return None
-    end = cause[0].entity.partition("/")[2]
-    if step.table in (STORM.id, UNKNOWN_STORM.id):
-        group = "broadcast" if f"dl_dst={BROADCAST}" in step.match else "multicast"
-        kind = group if step.table == STORM.id else "unknown_unicast"
-        rate = getattr(context.topology.storm(end), kind)
-        limit = (
-            f"storm control limits the {kind.replace('_', ' ')} traffic from endpoint {end} to a maximum of "
-            f"{counted(rate, 'packet')} per second"
-        )
-    elif step.table in (QOS_FROM.id, QOS_TO.id):
-        limit = _profile_limit(context, end, inbound=step.table == QOS_TO.id)
-    else:  # The stage of the previous table already names the packet rate.
-        return None
-    text = "; ".join((limit + context.line(cause), "packets above the limit are dropped"))
-    return context.stage_at("limit", number, text, cause)
+
+def _find_allowing_step(origins: FlowOrigins, walk: Walk, last: int) -> int | None:
+    """Return the last step at which a rule of the topology file allowed the packet."""
+    for number in reversed(walk.way_to(last)):
+        step = walk.steps[number]
+        if step.table in ACL_TABLES and (cause := origins.owner(step)) and cause[1]:
+            return number
+    return None
 
 
-def _profile_limit(context: Context, end: str, *, inbound: bool) -> str:
-    interface = context.topology.interface(end)
-    profile = context.topology.qos.get(interface.qos or "") if interface is not None else None
-    if profile is None:
-        return f"{end} has a rate limit"
-    bits = profile.max_rate.way(inbound) if profile.max_rate else None
-    packets = profile.max_pps.way(inbound) if profile.max_pps else None
-    rates = filter(None, (bits and f"{bits}/s", packets and f"{counted(packets, 'packet')} per second"))
-    return f"{end} may {'receive' if inbound else 'send'} {' and '.join(rates)}"
+HOOKS = TraceHooks(
+    stages=(
+        StageDefinition("outbound-acl", (CT_FROM, ACL_SET_FROM, ACL_FROM, COMMIT_FROM), _outbound_stages),
+        StageDefinition("inbound-acl", (CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO), _inbound_stages),
+    ),
+    drops=dict.fromkeys(POLICY, _explain_drop),
+    policy_tables=POLICY,
+    find_allowing_step=_find_allowing_step,
+)

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from ipaddress import IPv6Address, ip_address
+from ipaddress import ip_address
 from typing import Final
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    TracedService,
+    TraceHooks,
+)
+from vswitchctl.model.device_names import service_end
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.trace import TraceRequest
-from vswitchctl.topology.queries.dhcp import interface_identifier, service_addresses
+from vswitchctl.topology.queries.dhcp import (
+    addresses_of_service,
+    link_local_address,
+)
 
 DNS_PORT: Final = "53"
 
@@ -17,20 +25,6 @@ DHCP_CLIENT_PORTS: Final = {67: 68, 547: 546}
 
 ALL_DHCP_SERVERS: Final = {67: "255.255.255.255", 547: "ff02::1:2"}
 """The address to which a client sends its first request (RFC 2131 section 4.1, RFC 8415 section 7.1)."""
-
-
-def link_local_address(mac: str) -> str:
-    """Return the IPv6 link-local address that is derived from a MAC address."""
-    return str(IPv6Address(0xFE80 << 112 | interface_identifier(mac)))
-
-
-def addresses_of_service(topology: Topology, network: str) -> list[str]:
-    """Return the addresses of a network's service. The list is empty if the network has no service."""
-    served = service_addresses(topology, network) if network in topology.networks else ()
-    addresses = [str(service.address) for service in served]
-    if any(service.address.version == 6 for service in served):
-        addresses.append(link_local_address(topology.service_mac(network)))
-    return addresses
 
 
 def as_dhcp_request(request: TraceRequest, headers: Headers, mac: str) -> tuple[TraceRequest, Headers]:
@@ -74,3 +68,24 @@ def reply_addresses(topology: Topology, network: str, request: Headers) -> Heade
         f"{prefix}_src": requested if requested in own else default,
         f"{prefix}_dst": ALL_DHCP_SERVERS[67] if ip_address(client).is_unspecified else client,
     }
+
+
+def _explain_refusal(network: str, fields: Headers) -> str:
+    if is_served(fields):
+        return ""
+    return (
+        f"dropped by the DHCP and DNS service of network {network}: the service accepts only "
+        "DHCP, DNS and ping"
+    )
+
+
+HOOKS = TraceHooks(
+    services=(
+        TracedService(
+            endpoint=service_end,
+            complete_request=as_dhcp_request,
+            explain_refusal=_explain_refusal,
+            reply_addresses=reply_addresses,
+        ),
+    )
+)

@@ -6,12 +6,23 @@ also the IP address in ARP and in neighbour advertisements (openflow_apps/port_s
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from vswitchctl.diagnostics.flows.packet_fields import Headers, compatible, known_of
+from vswitchctl.diagnostics.tracing.decision import Decision, Drop
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.pipeline.tables import PORT_SECURITY
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    StageDefinition,
+    StageSteps,
+    TraceHooks,
+)
+from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.model.views.trace import Stage
+from vswitchctl.pipeline.tables import (
+    PORT_SECURITY,
+    SOURCE_ADDRESS,
+)
 from vswitchctl.pipeline.trace_text import TraceStep
 
 _DHCP_SERVER = "endpoint {} may not act as a DHCP server without 'dhcp_server: true'"
@@ -103,3 +114,21 @@ def _with_alternatives(reason: str, addresses: Sequence[str]) -> str:
     if not addresses:
         return reason
     return "; ".join((reason, f"the endpoint may use {' or '.join(addresses)}"))
+
+
+def _explain_drop(drop: Drop) -> Decision:
+    sender, reason = refusal(drop.step, drop.packet.fields, drop.source)
+    reason += drop.origins.line(sender.owner)
+    return Decision("dropped", f"dropped by port security: {reason}", drop.last, reason=reason)
+
+
+def _drop_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    """Yield a stage only if port security drops the packet."""
+    if context.dropping_step in steps.numbers:
+        yield context.drop_stage("port-security", context.dropping_step, (context.source.owner, 0))
+
+
+HOOKS = TraceHooks(
+    stages=(StageDefinition("port-security", (PORT_SECURITY, SOURCE_ADDRESS), _drop_stages),),
+    drops=dict.fromkeys((PORT_SECURITY.id, SOURCE_ADDRESS.id), _explain_drop),
+)

@@ -1,19 +1,46 @@
-"""Derive the stages of routers and NAT from the steps of a trace."""
+"""Explain how a router forwards or drops a traced packet."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.tracing.decision import Decision, Drop
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    StageDefinition,
+    StageSteps,
+    TraceHooks,
+)
 from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.diagnostics.tracing.translations import Translation
-from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import Stage
+from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import Opcode
 from vswitchctl.pipeline.registers import PUNT_REASON, ROUTER
-from vswitchctl.pipeline.tables import ACL_SET_TO, CT_TO, FLOATING, MTU, NAT_IN, NEIGHBOUR, ROUTE
+from vswitchctl.pipeline.tables import (
+    ACL_SET_TO,
+    CT_TO,
+    FLOATING,
+    FLOATING_KNOWN,
+    MTU,
+    NAT_IN,
+    NEIGHBOUR,
+    ROUTE,
+)
+from vswitchctl.topology.queries.routing import router_of
+
+ROUTES = frozenset({ROUTE.id, MTU.id})
+_MEASURE = re.compile(r"check_pkt_larger\((\d+)\)")
 
 
-def router_stage(context: Context, steps: list[int]) -> Stage | None:
+def _router_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    begins_with_lookup = context.walk.steps[steps.numbers[0]].table == ROUTE.id
+    if begins_with_lookup and (stage := _router_stage(context, steps.numbers)) is not None:
+        yield stage
+
+
+def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     """Return the stage for the steps of one routing decision. The first step is the lookup of the route."""
     walk, first = context.walk, steps[0]
     # If the packet is addressed to an outside address of the router, the NAT stage describes it instead.
@@ -76,20 +103,61 @@ def _destination_at(context: Context, number: int) -> str:
     return changed[-1] if changed else fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
-def nat_stage(context: Context, translation: Translation) -> Stage:
-    """Return the stage of an address translation."""
-    cause = context.cause(translation.step)
-    router = f"router {cause[0].entity.removeprefix('routers/')}" if cause else "the router"
-    rule = cause[1] if cause else 0
-    if not translation.is_new:
-        reason = f"because {router} already has a NAT entry for the connection"
-    elif not FLOATING_RULE <= rule < SOURCE_RULE:
-        reason = f"because {router} applies source NAT to the packet"
-    elif rule >= FORWARD_RULE:
-        reason = f"because the packet matches a port forward of {router}"
-    else:
-        reason = f"because the packet matches a floating IP that is configured on {router}"
-    text = f"{translation.text}, {reason}"
-    stage = context.stage_at("nat", translation.step, text + context.line(cause), cause)
-    before, after = translation.addresses
-    return stage.model_copy(update={"before": before, "after": after})
+def _explain_unrouted(drop: Drop) -> Decision:
+    source, fields = drop.source, drop.packet.fields
+    name = router_of(source.topology).get(source.network, "")
+    router = drop.origins.rule_words(Owner(source.topology.name, f"routers/{name}"), 0)
+    address = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+    return drop.with_reason(f"{router} does not forward packets to address {address}")
+
+
+def _explain_unknown_neighbour(drop: Drop) -> Decision:
+    return drop.with_reason("no interface in the destination network has the destination address")
+
+
+def _explain_unresolved(drop: Drop) -> Decision:
+    """Explain the drop of a packet whose destination or next hop is an unresolved virtual IP."""
+    origins, walk, last, packet = drop.origins, drop.walk, drop.last, drop.packet
+    owners = [
+        origins.owner(walk.steps[number])
+        for number in walk.way_to(last)
+        if walk.steps[number].table in ROUTES
+    ]
+    route = next((owner_of_step for owner_of_step in owners if owner_of_step and owner_of_step[1]), None)
+    address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
+    target = address if route is None else f"the next hop of {origins.rule_words(*route)}"
+    return drop.with_reason(
+        f"no interface has announced {target} by ARP or neighbour discovery; the gateway will try to "
+        "resolve the address when real traffic is sent to that address"
+    )
+
+
+def _explain_too_large(drop: Drop) -> Decision:
+    """Name the network or the route whose MTU the packet exceeds. The previous step measured the packet."""
+    origins, walk, last, source = drop.origins, drop.walk, drop.last, drop.source
+    route = walk.steps[walk.before[last]]
+    longest = _MEASURE.search(" ".join(route.actions))
+    cause = origins.owner(route)
+    entity = origins.rule_words(*cause) if cause else "the next network"
+    problem = (
+        f"the packet is too large: {entity} accepts packets of at most {int(longest[1]) - ETHERNET} bytes"
+        if longest
+        else f"the packet is too large for {entity}"
+    )
+    return Decision(
+        "rejected",
+        f"{problem}, so the gateway sends an ICMP error to {source.end}",
+        last,
+    )
+
+
+HOOKS = TraceHooks(
+    stages=(StageDefinition("router", (ROUTE, MTU, NEIGHBOUR, FLOATING, FLOATING_KNOWN), _router_stages),),
+    drops={
+        ROUTE.id: _explain_unrouted,
+        MTU.id: _explain_too_large,
+        NEIGHBOUR.id: _explain_unknown_neighbour,
+        FLOATING.id: _explain_unknown_neighbour,
+        FLOATING_KNOWN.id: _explain_unresolved,
+    },
+)

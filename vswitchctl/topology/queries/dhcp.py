@@ -168,3 +168,17 @@ def interface_identifier(mac: str) -> int:
     """The last 64 bits of the IPv6 addresses made of a MAC: RFC 4291 appendix A (EUI-64)."""
     number = int(mac.replace(":", ""), 16)
     return (number >> 24 << 40 | 0xFFFE << 24 | number & 0xFFFFFF) ^ 1 << 57
+
+
+def link_local_address(mac: str) -> str:
+    """Return the IPv6 link-local address that is derived from a MAC address."""
+    return str(IPv6Address(0xFE80 << 112 | interface_identifier(mac)))
+
+
+def addresses_of_service(topology: Topology, network: str) -> list[str]:
+    """Return the addresses of a network's service. The list is empty if the network has no service."""
+    served = service_addresses(topology, network) if network in topology.networks else ()
+    addresses = [str(service.address) for service in served]
+    if any(service.address.version == 6 for service in served):
+        addresses.append(link_local_address(topology.service_mac(network)))
+    return addresses

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import Packet
-from vswitchctl.diagnostics.tracing.verdict import Decision, Destination, Judge
+from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, Owner

@@ -3,74 +3,61 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import cache
 from itertools import groupby
 from typing import Final
 
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    StageDefinition,
+    StageSteps,
+    TraceHooks,
+)
 from vswitchctl.diagnostics.tracing.stages.branch import Visit, is_flood
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.verdict import is_foreign
-from vswitchctl.features.acl.trace import acl_stage, limit_stage
-from vswitchctl.features.routing.trace import nat_stage, router_stage
-from vswitchctl.model.views.trace import Stage, StageKind
-from vswitchctl.pipeline import tables
-
-_TABLES: Final[dict[StageKind, tuple[tables.Table, ...]]] = {
-    "port-security": (tables.PORT_SECURITY, tables.SOURCE_ADDRESS),
-    "outbound-acl": (tables.CT_FROM, tables.ACL_SET_FROM, tables.ACL_FROM, tables.COMMIT_FROM),
-    "router": (tables.ROUTE, tables.MTU, tables.NEIGHBOUR, tables.FLOATING, tables.FLOATING_KNOWN),
-    "nat": (tables.NAT_IN, tables.NAT_FRAGMENTS, tables.NAT_IN_DONE, tables.NAT_OUT, tables.NAT_OUT_DONE),
-    "inbound-acl": (tables.CT_TO, tables.ACL_SET_TO, tables.ACL_TO, tables.COMMIT_TO),
-}
-_KINDS: Final = {table.id: kind for kind, group in _TABLES.items() for table in group}
+from vswitchctl.feature import load_hooks
+from vswitchctl.model.views.trace import Stage
 
 
 def bridge_stages(context: Context, visit: Visit, sender: str) -> Iterator[Stage]:
     """Yield the stages of one visit. `sender` is the endpoint behind the ingress port, or ''."""
-    for kind, group in groupby(visit, lambda number: _kind_of(context, number)):
-        steps = list(group)
-        stages = [stage for stage in _stages_of(context, kind, steps, visit, sender) if stage is not None]
+    for definition, group in groupby(visit, lambda number: _definition_at(context, number)):
+        numbers = list(group)
+        stages = list(definition.describe(context, StageSteps(numbers, visit[-1], sender)))
         yield from stages
-        if context.dropping_step in steps and not any(stage.stops for stage in stages):
-            yield _drop_stage(context, kind, context.dropping_step)
+        if context.dropping_step in numbers and not any(stage.stops for stage in stages):
+            yield context.drop_stage(definition.kind, context.dropping_step)
 
 
-def _kind_of(context: Context, number: int) -> StageKind:
+def _definition_at(context: Context, number: int) -> StageDefinition:
     step = context.walk.steps[number]
-    return "foreign-flow" if is_foreign(step) else _KINDS.get(step.table, "switch")
+    return _FOREIGN_FLOW if is_foreign(step) else _definitions_by_table().get(step.table, _SWITCHING)
 
 
-def _stages_of(
-    context: Context, kind: StageKind, steps: list[int], visit: Visit, sender: str
-) -> Iterator[Stage | None]:
-    walk = context.walk
-    if kind == "outbound-acl" and sender:
-        yield acl_stage(context, steps, sender, inbound=False)
-    elif kind == "inbound-acl":
-        receiver = context.receiver(visit[-1])
-        if context.topology.interface(receiver) is not None:
-            yield acl_stage(context, steps, receiver, inbound=True)
-    elif kind == "router" and walk.steps[steps[0]].table == tables.ROUTE.id:
-        yield router_stage(context, steps)
-    elif kind == "nat":
-        yield from (nat_stage(context, nat) for nat in walk.translations if nat.step in steps)
-    elif kind == "foreign-flow" and context.dropping_step not in steps:
-        place = context.place(walk.steps[steps[0]].bridge)
+@cache
+def _definitions_by_table() -> dict[int, StageDefinition]:
+    return {
+        table.id: definition
+        for hooks in load_hooks(TraceHooks).values()
+        for definition in hooks.stages
+        for table in definition.tables
+    }
+
+
+def _foreign_flow_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    if context.dropping_step not in steps.numbers:
+        place = context.place(context.walk.steps[steps.numbers[0]].bridge)
         text = f"a flow that vswitchctl did not install handles the packet on {place}"
-        yield context.stage_at(kind, steps[0], text)
-    elif kind == "switch":
-        yield from (_flood_stage(context, number) or limit_stage(context, number) for number in steps)
+        yield context.stage_at("foreign-flow", steps.numbers[0], text)
 
 
-def _flood_stage(context: Context, number: int) -> Stage | None:
-    step = context.walk.steps[number]
-    if not is_flood(step):
-        return None
-    text = f"{context.place(step.bridge)} floods the packet in network {context.network(number)}"
-    return context.stage_at("switch", number, text)
+def _flood_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    for number in steps.numbers:
+        step = context.walk.steps[number]
+        if is_flood(step):
+            text = f"{context.place(step.bridge)} floods the packet in network {context.network(number)}"
+            yield context.stage_at("switch", number, text)
 
 
-def _drop_stage(context: Context, kind: StageKind, number: int) -> Stage:
-    """Return the stage of a drop that no more specific stage has described."""
-    place = context.place(context.walk.steps[number].bridge)
-    cause = (context.source.owner, 0) if kind == "port-security" else None
-    return context.stage_at(kind, number, f"dropped on {place}: {context.decision.reason}", cause)
+_FOREIGN_FLOW: Final = StageDefinition("foreign-flow", (), _foreign_flow_stages)
+_SWITCHING: Final = StageDefinition("switch", (), _flood_stages)

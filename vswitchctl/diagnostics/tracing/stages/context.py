@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from vswitchctl.diagnostics.tracing.decision import Decision, FlowOrigins
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import Packet
-from vswitchctl.diagnostics.tracing.verdict import Decision, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
@@ -23,7 +23,7 @@ class Context:
     """A packet, the path that Open vSwitch reported for it, and the verdict on that path."""
 
     hosts: Hosts
-    judge: Judge
+    origins: FlowOrigins
     source: Sender
     packet: Packet
     walk: Walk
@@ -46,7 +46,7 @@ class Context:
 
     def cause(self, step: int) -> tuple[Owner, int] | None:
         """Return the entity and the rule from which the flow of a step was compiled."""
-        return self.judge.owner(self.walk.steps[step])
+        return self.origins.owner(self.walk.steps[step])
 
     def network(self, step: int) -> str:
         """Return the network that the packet is in after a step, or '' if it is in no network."""
@@ -84,3 +84,8 @@ class Context:
     ) -> Stage:
         """Create the stage of a step. The stage stops the packet if that step drops it."""
         return self.stage(kind, self.walk.steps[step].bridge, text, cause, stops=step == self.dropping_step)
+
+    def drop_stage(self, kind: StageKind, step: int, cause: tuple[Owner, int] | None = None) -> Stage:
+        """Create the stage of the step that drops the packet, with the reason from the verdict."""
+        place = self.place(self.walk.steps[step].bridge)
+        return self.stage_at(kind, step, f"dropped on {place}: {self.decision.reason}", cause)

@@ -1,13 +1,14 @@
-"""Derive the stages of VLANs, tunnels and links between bridges from the steps of a trace."""
+"""Derive the stages of VLANs and of links between bridges from the steps of a trace."""
 
 from __future__ import annotations
 
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    TraceHooks,
+)
 from vswitchctl.diagnostics.tracing.stages.context import Context
-from vswitchctl.model.state.resources import PortKey
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import Stage
-
-_ENCAPSULATIONS = {"vxlan": "VXLAN", "geneve": "Geneve"}
 
 
 def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
@@ -15,13 +16,12 @@ def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | No
     output, names = context.walk.outputs.get(number), context.hosts.names
     if output is None or output.bridge == far_bridge:  # A VLAN interface's patch port stays on its bridge.
         return None
+    for hooks in load_hooks(TraceHooks).values():
+        if hooks.describe_crossing and (stage := hooks.describe_crossing(context, output, far_bridge)):
+            return stage
     port = output.bridge, output.port
     near, far = context.place(output.bridge), context.place(far_bridge)
     to_host = context.host(far_bridge)
-    if port in names.tunnels:
-        kind = names.ports[PortKey(output.bridge, names.port_names[port])].type
-        text = f"{_ENCAPSULATIONS.get(kind, kind)} tunnel with VNI {output.vni} from {near} to {far}"
-        return context.stage("tunnel", output.bridge, text, vni=output.vni, to_host=to_host)
     uplink = context.topology.nodes.get(names.behind.get(port, ""))
     if isinstance(uplink, Uplink):
         if uplink.lan:

@@ -1,0 +1,85 @@
+"""Explain why NAT translates or drops a traced packet."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.tracing.decision import Decision, Drop, FlowOrigins
+from vswitchctl.diagnostics.tracing.feature_hooks import (
+    StageDefinition,
+    StageSteps,
+    TraceHooks,
+)
+from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.diagnostics.tracing.translations import Translation
+from vswitchctl.model.document.nat import (
+    EXHAUSTED_RULE,
+    FLOATING_RULE,
+    FORWARD_RULE,
+    INSIDE_SOURCE_RULE,
+    SOURCE_RULE,
+)
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.trace import Stage
+from vswitchctl.pipeline.tables import (
+    NAT_FRAGMENTS,
+    NAT_IN,
+    NAT_IN_DONE,
+    NAT_OUT,
+    NAT_OUT_DONE,
+)
+from vswitchctl.pipeline.trace_text import TraceStep
+
+
+def _nat_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    for translation in context.walk.translations:
+        if translation.step in steps.numbers:
+            yield _nat_stage(context, translation)
+
+
+def _nat_stage(context: Context, translation: Translation) -> Stage:
+    """Return the stage of an address translation."""
+    cause = context.cause(translation.step)
+    router = f"router {cause[0].entity.removeprefix('routers/')}" if cause else "the router"
+    rule = cause[1] if cause else 0
+    if not translation.is_new:
+        reason = f"because {router} already has a NAT entry for the connection"
+    elif not FLOATING_RULE <= rule < SOURCE_RULE:
+        reason = f"because {router} applies source NAT to the packet"
+    elif rule >= FORWARD_RULE:
+        reason = f"because the packet matches a port forward of {router}"
+    else:
+        reason = f"because the packet matches a floating IP that is configured on {router}"
+    text = f"{translation.text}, {reason}"
+    stage = context.stage_at("nat", translation.step, text + context.line(cause), cause)
+    before, after = translation.addresses
+    return stage.model_copy(update={"before": before, "after": after})
+
+
+def _explain_drop(drop: Drop) -> Decision | None:
+    cause = drop.origins.owner(drop.step)
+    return drop.with_reason(_drop_reason(drop.origins, drop.step, *cause)) if cause else None
+
+
+def _drop_reason(origins: FlowOrigins, step: TraceStep, owner: Owner, rule: int) -> str:
+    """Return the reason why a NAT table dropped the packet."""
+    router = origins.rule_words(owner, 0)
+    if rule == INSIDE_SOURCE_RULE:
+        return (
+            f"the packet comes from outside, but its source address belongs to an inside network of {router}"
+        )
+    if step.table != NAT_OUT_DONE.id and FLOATING_RULE < rule < FORWARD_RULE:
+        return "the target of this floating IP matches no VM yet" + origins.line(owner, rule)
+    if step.table != NAT_OUT_DONE.id:
+        return f"{router} has no NAT connection and no port forward that matches the packet"
+    if rule == EXHAUSTED_RULE:
+        return f"{router} has no free NAT port for the packet, or has reached its connection limit"
+    return f"{router} has no outside address to use as the packet's NAT source address"
+
+
+HOOKS = TraceHooks(
+    stages=(
+        StageDefinition("nat", (NAT_IN, NAT_FRAGMENTS, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE), _nat_stages),
+    ),
+    drops=dict.fromkeys((NAT_IN.id, NAT_IN_DONE.id, NAT_OUT_DONE.id), _explain_drop),
+)
