@@ -18,28 +18,38 @@ from vswitchctl.diagnostics.doctor import (
     subnets,
     switch,
 )
-from vswitchctl.features.bonds import doctor as bonds
-from vswitchctl.features.dhcp import doctor as services
-from vswitchctl.features.qos import doctor as queues
-from vswitchctl.features.tunnels import doctor as underlay
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
 __all__ = ["HostFacts", "findings"]
 
-AREAS = (processes.findings, switch.findings, database.findings, files.findings, certificates.findings,
-         kernel.findings, paths.findings, queues.findings, addresses.findings, bonds.findings,
-         underlay.findings, foreign.findings, libvirt.findings, subnets.findings,
-         services.findings, services.unservable_values)  # fmt: skip
+_CORE_CHECKS = (
+    HostCheck(processes.findings, order=10),
+    HostCheck(switch.findings, order=20),
+    HostCheck(database.findings, order=30),
+    HostCheck(files.findings, order=40),
+    HostCheck(certificates.findings, order=50),
+    HostCheck(kernel.findings, order=60),
+    HostCheck(paths.findings, order=70),
+    HostCheck(addresses.findings, order=90),
+    HostCheck(foreign.findings, order=120),
+    HostCheck(libvirt.findings, order=130, is_covered_by_health=True),
+    HostCheck(subnets.findings, order=140),
+)
 
-HEALTH_AREAS = (bonds.findings, underlay.findings, libvirt.findings, services.findings)
-"""A running daemon gets these results from its health monitor. Without a daemon, doctor runs these checks."""
+
+def list_checks() -> list[HostCheck]:
+    """Return the checks of the engine and of all features, in the order of their results."""
+    feature_checks = [check for hooks in load_hooks(DoctorHooks).values() for check in hooks.checks]
+    return sorted((*_CORE_CHECKS, *feature_checks), key=lambda check: check.order)
 
 
 def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView, ...]:
     """Return the results of all checks. Set `has_health` if the caller adds the health monitor's results."""
-    areas = [area for area in AREAS if not (has_health and area in HEALTH_AREAS)]
-    return (*_daemon(facts), *(finding for area in areas for finding in area(facts)))
+    checks = [check for check in list_checks() if not (has_health and check.is_covered_by_health)]
+    return (*_daemon(facts), *(finding for check in checks for finding in check.run(facts)))
 
 
 def _daemon(facts: HostFacts) -> tuple[FindingView, ...]:

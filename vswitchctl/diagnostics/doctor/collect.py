@@ -12,12 +12,12 @@ from pathlib import Path
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.diagnostics.doctor.boot import boot_findings
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses, device_mtus, file_fact, kernel_facts
 from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
 from vswitchctl.diagnostics.doctor.reconcile import compile_findings, hang_findings
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
 from vswitchctl.diagnostics.inventory.protections import filter_views, service_views
-from vswitchctl.drivers.conntrack.zone_limits import limits_of
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
 from vswitchctl.drivers.echo import echoes
 from vswitchctl.drivers.netlink import NetlinkDriver
@@ -28,9 +28,7 @@ from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor_process import unsupervised
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.features.conntrack.doctor import full_interface
-from vswitchctl.features.conntrack.zone_limits import users_of
-from vswitchctl.features.tunnels.doctor import sizes
+from vswitchctl.feature import load_hooks
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
 from vswitchctl.model.flow import cookie, table_id
@@ -48,7 +46,6 @@ from vswitchctl.model.state.host_facts import (
 )
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.state.members import OwnNetwork
 from vswitchctl.model.state.resources import Device as HostDevice
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, Owner, parse_owner
 from vswitchctl.model.state.restarts import restart_problems
@@ -59,10 +56,8 @@ from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.rehearsal import refused_flows
-from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 SECONDS = scaled(3.0)
 """Timeout for a database."""
@@ -104,7 +99,12 @@ class Doctor:
         except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
             host_findings = diagnose_alone(self._settings, "", has_health=True)
             return *hang_findings(loop), *compile_findings(loop), *host_findings
-        host_findings = (*self._host_findings(), *self._refused(), *self._full(), *boot_findings(loop))
+        host_findings = (
+            *self._host_findings(),
+            *self._refused(),
+            *self._check_switch(),
+            *boot_findings(loop),
+        )
         return *host_findings, *compile_findings(loop), *hang_findings(loop)
 
     def _host_findings(self) -> tuple[FindingView, ...]:
@@ -122,16 +122,16 @@ class Doctor:
     def _settings(self) -> Settings:
         return self._place.settings
 
-    def _full(self) -> Iterator[FindingView]:
-        """Interfaces that have reached their limit of connections."""
-        intent, appctl = self._store.read(), Unixctl(self._settings.ovs_rundir)
-        owners = {zone: user.owner for zone, user in users_of(intent, self._loop.host).items()}
-        with suppress(Unreachable):  # which is a finding already
-            for kind in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges):
-                for zone, limit in sorted(limits_of(kind, appctl).items()):
-                    if limit.full and (owner := owners.get(zone)) is not None:
-                        source = intent[owner.topology].sources.get(owner.entity)
-                        yield full_interface(owner, limit, kind, source)
+    def _check_switch(self) -> Iterator[FindingView]:
+        """Run the checks with which the features examine the running switch."""
+        appctl = Unixctl(self._settings.ovs_rundir)
+        host = RunningHost(
+            self._loop.host, self._store.read(), self._loop.snapshot().last_pass.desired, appctl
+        )
+        for hooks in load_hooks(DoctorHooks).values():
+            for check in hooks.switch_checks:
+                with suppress(Unreachable):  # Another check reports a switch that does not reply.
+                    yield from check(host)
 
     def _refused(self) -> tuple[FindingView, ...]:
         """Flows that are missing because their switch refuses them."""
@@ -181,12 +181,13 @@ def diagnose_alone(settings: Settings, daemon: str, *, has_health: bool = False)
 
 def _protections_alone(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
     """Read the protections of this host without a daemon. The other checks report what cannot be read."""
-    networks: Mapping[Owner, OwnNetwork] = {}
+    bridges: dict[str, Owner] = {}
     with suppress(VswitchctlError, OSError):
-        networks = own_networks(settings.host, *reads.intent().values())
+        intent = reads.intent()
+        for hooks in load_hooks(DoctorHooks).values():
+            bridges.update(hooks.protected_bridges(intent, settings.host))
     with suppress(VswitchctlError, OSError), closing(NetlinkDriver()) as netlink:
         observed = netlink.read()
-        bridges = {network.bridge: owner for owner, network in networks.items()}
         filters = netlink.read_protections(ForeignDevices(bridges, frozenset(observed.taps)))
         return *filter_views(filters), *service_views(observed.owned.namespaces)
     return ()
@@ -253,7 +254,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
         observed = reads.netlink()
         devices, mtus = observed.addressed, _mtus(observed, intent)
     with _noting(unknown, "ways to other hosts"):
-        answers |= echoes(sizes(intent, settings.host)) if ping_hosts else {}
+        answers |= echoes(_ping_sizes(intent, settings.host)) if ping_hosts else {}
     if not switch.unknown:
         with _noting(unknown, "foreign objects"):
             foreign = _foreign(reads, switch)
@@ -277,6 +278,15 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
         restart_problems(restarts, time.time()), unsupervised(settings),
         absent_addresses(settings), bonds, services,
     )  # fmt: skip
+
+
+def _ping_sizes(intent: Intent, host: str) -> dict[str, int]:
+    """Return the largest packet size that a feature requests for each address."""
+    sizes: dict[str, int] = {}
+    for hooks in load_hooks(DoctorHooks).values():
+        for address, size in hooks.ping_sizes(intent, host).items():
+            sizes[address] = max(size, sizes.get(address, 0))
+    return sizes
 
 
 def database_facts(settings: Settings) -> DatabaseFacts:

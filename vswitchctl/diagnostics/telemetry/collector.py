@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 
 from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
@@ -11,19 +11,19 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from vswitchctl import __version__
 from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port
+from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks, Row
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.metric_families import Family
 from vswitchctl.diagnostics.telemetry.rates import CounterService
 from vswitchctl.diagnostics.telemetry.sums import Sums
+from vswitchctl.feature import load_hooks
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.health import Health, HealthView, ReadHealth, is_switch_stopped
 from vswitchctl.pipeline.tables import BY_ID
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
-
-_Row = tuple[Sequence[str], float]
 
 _HEALTH_VALUES = {Health.OK: 1.0, Health.DEGRADED: 0.5, Health.UNKNOWN: 0.5, Health.DOWN: 0.0}
 
@@ -60,7 +60,8 @@ class Collector:
         yield from self._topologies(last)
         yield _family(metric_families.HEALTH, _health_rows(health))
         yield from self._bridges(last, counts)
-        yield _family(metric_families.DHCP_UP, _service_rows(health))
+        for hooks in load_hooks(MetricsHooks).values():
+            yield from (_family(gauge.family, gauge.read(last, health)) for gauge in hooks.gauges)
         yield from self._counted(counts)
         yield from self._daemon()
         yield from self._events()
@@ -90,7 +91,6 @@ class Collector:
             for name, topology in owners.items()
         ]
         yield _family(metric_families.SESSION_UP, sessions)
-        yield _family(metric_families.BOND_MEMBER_UP, _members(last))
 
     def _counted(self, counts: Counts) -> Iterator[Metric]:
         names = self._counters.names() if counts else None
@@ -131,7 +131,7 @@ class Collector:
         yield _single(metric_families.FOLLOWERS, self._journal.followers)
 
 
-def _health_rows(views: Iterable[HealthView]) -> list[_Row]:
+def _health_rows(views: Iterable[HealthView]) -> list[Row]:
     """Return a row for each part that is in use and can be observed."""
     values = {
         (view.kind, view.topology, view.entity, view.name): _HEALTH_VALUES[view.health]
@@ -141,33 +141,11 @@ def _health_rows(views: Iterable[HealthView]) -> list[_Row]:
     return sorted(values.items())
 
 
-def _members(last: Pass) -> list[_Row]:
-    """Of each bond, its members and whether they work."""
-    if last.ovs is None:
-        return []
-    ports = last.ovs.owned.ports
-    return [
-        ((*ports[key].owner, member.name), float(member.up and member.partner is not False))
-        for key, bond in sorted(last.ovs.bonds.items())
-        if key in ports
-        for member in bond.members
-    ]
-
-
-def _service_rows(views: Iterable[HealthView]) -> list[_Row]:
-    """Return for each network with a DHCP service on this host whether that service replies."""
-    return [
-        ((view.topology, view.name), float(view.health is Health.OK))
-        for view in views
-        if view.kind == "dhcp" and view.name
-    ]
-
-
 def _single(family: Family, value: float) -> Metric:
     return _family(family, [((), value)])
 
 
-def _family(family: Family, rows: Iterable[_Row]) -> Metric:
+def _family(family: Family, rows: Iterable[Row]) -> Metric:
     kind = CounterMetricFamily if family.kind == "counter" else GaugeMetricFamily
     metric = kind(family.base, family.help, labels=family.labels)
     for labels, value in rows:

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable
 from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, since, top
+from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks
 from vswitchctl.errors import RetryableError, Unreachable
-from vswitchctl.features.nat.metrics import NAT_TABLES
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.views.top import TopBy, TopView
-from vswitchctl.pipeline.tables import RULE_TABLES
 from vswitchctl.reconcile.handle import LoopHandle
 
 FRESH = 1.0
@@ -71,6 +71,9 @@ class CounterService:
     def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
         self._flows = flows
         self._loop = loop
+        self._tables = frozenset(
+            table for hooks in load_hooks(MetricsHooks).values() for table in hooks.counted_tables
+        )
         self._reads = CounterReads(self._read)
 
     @property
@@ -93,7 +96,7 @@ class CounterService:
         openflow = self._loop.at(bridge).openflow
         if not openflow.connected(bridge):  # figures are not worth a wait for a session
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
-        return openflow.counters(bridge, RULE_TABLES | NAT_TABLES)
+        return openflow.counters(bridge, self._tables)
 
     def top(self, by: TopBy, window: float) -> tuple[TopView, ...]:
         """Rates over `window` seconds, busiest first. Raises Unreachable."""

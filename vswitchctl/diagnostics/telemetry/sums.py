@@ -1,4 +1,4 @@
-"""Monotonic counters of ACL rules, tenants and NAT, summed over ports and flows that come and go.
+"""Monotonic counters of tenants and features, summed over ports and flows that come and go.
 
 A plain sum would fall when a port goes, and Prometheus takes a falling counter for a reset. So the
 differences between readings are added up.
@@ -15,19 +15,17 @@ from prometheus_client.core import CounterMetricFamily
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry import metric_families
-from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port, by_rule, since
-from vswitchctl.diagnostics.telemetry.metric_families import Family
-from vswitchctl.features.nat.metrics import DROPPED, by_router
+from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port, since
+from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.counters import BridgeCounts
 
 _Labels = tuple[str, ...]
 
-_RULES = metric_families.RULE_PACKETS, metric_families.RULE_BYTES, metric_families.RULE_DROPS
 _TENANTS = (
     metric_families.TENANT_RX_PACKETS, metric_families.TENANT_TX_PACKETS, metric_families.TENANT_RX_BYTES,
     metric_families.TENANT_TX_BYTES, metric_families.TENANT_DROPS,
 )  # fmt: skip
-_NAT = metric_families.NAT_PACKETS, metric_families.NAT_BYTES, metric_families.NAT_DROPS
 
 
 class Sums:
@@ -47,7 +45,8 @@ class Sums:
         of: dict[str, list[tuple[_Labels, float]]] = defaultdict(list)
         for (name, labels), value in sums:
             of[name].append((labels, value))
-        for family in (*_RULES, *_TENANTS, *_NAT):
+        counters = [family for hooks in load_hooks(MetricsHooks).values() for family in hooks.counters]
+        for family in sorted((*_TENANTS, *counters), key=metric_families.FAMILIES.index):
             metric = CounterMetricFamily(family.base, family.help, labels=family.labels)
             for labels, value in of[family.name]:
                 metric.add_metric(labels, value)
@@ -66,7 +65,7 @@ class Sums:
         }
 
 
-def _counted(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[tuple[Family, _Labels, float]]:
+def _counted(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:
     for topology, stored in names.intent.items():
         for tenant in stored.topology.tenants:
             for family in _TENANTS[:-1]:
@@ -82,18 +81,5 @@ def _counted(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[tup
                 (*tenant_labels, "port"),
                 counted.rx_dropped + counted.tx_dropped,
             )
-    for rule in by_rule(names.intent, tenants, counts):
-        labels = rule.topology, rule.tenant, rule.acl, str(rule.number), rule.direction, rule.action
-        yield metric_families.RULE_PACKETS, labels, rule.packets
-        yield metric_families.RULE_BYTES, labels, rule.octets
-        if rule.denies:
-            yield metric_families.RULE_DROPS, labels, rule.packets
-            if rule.tenant:
-                yield metric_families.TENANT_DROPS, (rule.topology, rule.tenant, "acl"), rule.packets
-    for router in by_router(names.intent, counts):
-        of_router = router.topology, router.tenant, router.router
-        if router.kind == DROPPED:
-            yield metric_families.NAT_DROPS, of_router, router.packets
-        else:
-            yield metric_families.NAT_PACKETS, (*of_router, router.kind), router.packets
-            yield metric_families.NAT_BYTES, (*of_router, router.kind), router.octets
+    for hooks in load_hooks(MetricsHooks).values():
+        yield from hooks.count(names.intent, tenants, counts)

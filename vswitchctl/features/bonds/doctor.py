@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted
@@ -25,3 +26,6 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             )  # fmt: skip
     if facts.bonds and not any(bond.fault for bond in facts.bonds.values()):
         yield _finding(level="ok", found=f"all members of {counted(len(facts.bonds), 'bond')} are working")
+
+
+HOOKS = DoctorHooks(checks=(HostCheck(findings, order=100, is_covered_by_health=True),))

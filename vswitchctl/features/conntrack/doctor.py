@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
+from vswitchctl.drivers.conntrack.zone_limits import limits_of
+from vswitchctl.features.conntrack.zone_limits import users_of
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.reconcile.reused_zones import bridge_of_each
 
 SETTINGS = {
     "netdev": "ovs-appctl dpctl/ct-set-maxconns SIZE",
@@ -33,3 +39,16 @@ def full_interface(owner: Owner, zone: ZoneCount, datapath: str, source: str | N
         entity=owner.entity,
         source=source,
     )
+
+
+def _check_connection_limits(host: RunningHost) -> Iterator[FindingView]:
+    """Warn of each interface that has reached its limit of connections."""
+    owners = {zone: user.owner for zone, user in users_of(host.intent, host.name).items()}
+    for datapath in bridge_of_each(host.desired.ovs.bridges):
+        for zone, limit in sorted(limits_of(datapath, host.appctl).items()):
+            if limit.full and (owner := owners.get(zone)) is not None:
+                source = host.intent[owner.topology].sources.get(owner.entity)
+                yield full_interface(owner, limit, datapath, source)
+
+
+HOOKS = DoctorHooks(switch_checks=(_check_connection_limits,))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
 from vswitchctl.features.dhcp.checks_values import value_errors
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
@@ -47,3 +48,11 @@ def unservable_values(facts: HostFacts) -> Iterator[FindingView]:
                 entity=entity,
                 source=stored.source(entity),
             )
+
+
+HOOKS = DoctorHooks(
+    checks=(
+        HostCheck(findings, order=150, is_covered_by_health=True),
+        HostCheck(unservable_values, order=160),
+    )
+)

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks
 from vswitchctl.features.libvirt_networks.compile import network_states, obsolete
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.topology.queries.libvirt_networks import own_networks
 
@@ -38,3 +40,11 @@ def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iter
                 ),
                 remedy="move the VMs to another network, so that the daemon can delete the old network",
             )
+
+
+def _network_bridges(intent: Intent, host: str) -> dict[str, Owner]:
+    """Return the Linux bridges that libvirt creates for the networks of this host."""
+    return {network.bridge: owner for owner, network in own_networks(host, *intent.values()).items()}
+
+
+HOOKS = DoctorHooks(protected_bridges=_network_bridges)

@@ -6,7 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.telemetry.counts import Counts
+from vswitchctl.diagnostics.telemetry import metric_families
+from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants
+from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks
 from vswitchctl.model.document.nat import (
     EXHAUSTED_RULE,
     FLOATING_RULE,
@@ -60,3 +62,20 @@ def by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounted]:
                 mark = cookie(Owner(name, f"routers/{router}"))
                 for _, kind in _KINDS:
                     yield RouterCounted(name, declared.tenant, router, kind, *sums[mark, kind])
+
+
+def _count_translations(intent: Intent, _tenants: Tenants, counts: Counts) -> Iterator[Increment]:
+    for router in by_router(intent, counts):
+        labels = router.topology, router.tenant, router.router
+        if router.kind == DROPPED:
+            yield metric_families.NAT_DROPS, labels, router.packets
+        else:
+            yield metric_families.NAT_PACKETS, (*labels, router.kind), router.packets
+            yield metric_families.NAT_BYTES, (*labels, router.kind), router.octets
+
+
+HOOKS = MetricsHooks(
+    counters=(metric_families.NAT_PACKETS, metric_families.NAT_BYTES, metric_families.NAT_DROPS),
+    counted_tables=NAT_TABLES,
+    count=_count_translations,
+)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted
@@ -28,3 +29,6 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             level="ok",
             found=f"the QoS queues of {counted(len(facts.queued), 'port')} exist in the kernel, as expected",
         )
+
+
+HOOKS = DoctorHooks(checks=(HostCheck(findings, order=80),))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, HostCheck
 from vswitchctl.features.tunnels.diagnosis import (
     Diagnosis,
     device_with,
@@ -98,3 +99,6 @@ def _error(stored: Stored, host: str, check: str, fault: Diagnosis) -> FindingVi
         entity=entity,
         source=stored.source(entity),
     )
+
+
+HOOKS = DoctorHooks(checks=(HostCheck(findings, order=110, is_covered_by_health=True),), ping_sizes=sizes)

@@ -1,0 +1,26 @@
+"""Report the state of each bond member as a metric."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from vswitchctl.diagnostics.telemetry import metric_families
+from vswitchctl.diagnostics.telemetry.feature_hooks import FeatureGauge, MetricsHooks, Row
+from vswitchctl.model.views.health import HealthView
+from vswitchctl.reconcile.passes import Pass
+
+
+def _member_rows(last: Pass, _health: Sequence[HealthView]) -> list[Row]:
+    """Return for each member of each bond whether the member works."""
+    if last.ovs is None:
+        return []
+    ports = last.ovs.owned.ports
+    return [
+        ((*ports[key].owner, member.name), float(member.up and member.partner is not False))
+        for key, bond in sorted(last.ovs.bonds.items())
+        if key in ports
+        for member in bond.members
+    ]
+
+
+HOOKS = MetricsHooks(gauges=(FeatureGauge(metric_families.BOND_MEMBER_UP, _member_rows),))
