@@ -9,11 +9,11 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.doctor.health import findings as health_findings
 from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
 from vswitchctl.diagnostics.flows.answer import FlowService
-from vswitchctl.diagnostics.health.assemble import create_monitor
-from vswitchctl.diagnostics.health.observer import HealthSources
+from vswitchctl.diagnostics.health.assemble import create_health_checks
+from vswitchctl.diagnostics.health.feature_hooks import HealthSources
+from vswitchctl.diagnostics.inventory.mac_table import MacTableService
 from vswitchctl.diagnostics.inventory.ports import ObservedService
 from vswitchctl.diagnostics.inventory.protections import ProtectionService
-from vswitchctl.diagnostics.inventory.switch_state import SwitchStateService
 from vswitchctl.diagnostics.telemetry.collector import Collector
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.rates import CounterService
@@ -23,10 +23,10 @@ from vswitchctl.diagnostics.verification.proof import VerifyService
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import RetryableError
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.features.acl.views import AclCounterService
 from vswitchctl.features.conntrack.transfer import ConnectionSender
-from vswitchctl.features.lan.bpdus import findings as bpdu_findings
-from vswitchctl.features.lan.loops import findings as loop_findings
-from vswitchctl.features.port_security.duplicate_macs import findings
+from vswitchctl.features.conntrack.views import ConnectionService
+from vswitchctl.features.qos.views import QosCounterService
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.doctor import FindingView
@@ -86,9 +86,24 @@ class Host:
         self.migration = MigrationStarter(host, here.read, self.vms.libvirt, store, peers, hand_over, aborted)
         self.flows = FlowService(here, loop)
         self.appctl = appctl
-        self.switch_state = SwitchStateService(self.flows, loop, appctl)
-        sources = HealthSources(settings, loop, appctl, self.switch_state, peers)
-        self.health = create_monitor(sources, here.read, process_problems)
+        self.mac_table = MacTableService(self.flows, loop)
+        self.acl_counters = AclCounterService(store.read, loop)
+        self.qos_counters = QosCounterService(self.flows, loop)
+
+        def is_active_gateway(topology: str, network: str) -> bool:
+            return loop.snapshot().last_pass.desired.answers_for(topology, network)
+
+        self.conntrack = ConnectionService(self.flows.names, loop.openflow, appctl, is_active_gateway)
+        sources = HealthSources(
+            settings=settings,
+            loop=loop,
+            appctl=appctl,
+            peers=peers,
+            read_intent=here.read,
+            read_names=self.flows.names,
+            mac_table=self.mac_table,
+        )
+        self.health, self.fault_detectors = create_health_checks(sources, process_problems)
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.outgoing = ConnectionSender(here.read, loop, appctl)
@@ -112,10 +127,8 @@ class Host:
         try:
             found = (*found, *protection_findings(self.protections.views()))
             found = (*found, *self.vms.findings())
-            seen = self.switch_state.mac_faults()
-            named = findings(seen.duplicates, found)
-            outside = *loop_findings(seen.loops), *bpdu_findings(seen.bpdus)
-            return (*found, *named, *outside)
+            detections = [detect() for detect in self.fault_detectors]
+            return (*found, *(finding for detection in detections for finding in detection.findings(found)))
         except RetryableError as error:  # the other findings report its cause
             LOG.debug("skipped the checks of VMs and MAC addresses: %s", error)
             return found

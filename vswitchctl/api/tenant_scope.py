@@ -20,6 +20,7 @@ from vswitchctl.api.tenant_names import has_entity, own_endpoint
 from vswitchctl.api.tenant_views import own_nat_fields
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
+from vswitchctl.features.routing.views import router_views
 from vswitchctl.memo import Latest
 from vswitchctl.model.device_names import service_end
 from vswitchctl.model.state.intent import Stored
@@ -184,7 +185,7 @@ class TenantScope:
     def routers(self, *, everywhere: bool = False) -> tuple[RouterView, ...]:
         """As the document has them: with the tenant's own networks and gateways alone."""
         found = []
-        for view in self.views(self._host.inventory.routers(everywhere=everywhere)):
+        for view in self.views(self._host.inventory.list_with_status(router_views, everywhere=everywhere)):
             mine = self._own_in(view.topology)
             networks = mine.of("networks", view.networks)
             gateways = tuple(one for name in networks for one in mine.document.networks[name].gateway)

@@ -18,14 +18,13 @@ from vswitchctl.cluster.own_member import ANSWER_SECONDS, OwnMember
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.launch import say_ready
 from vswitchctl.diagnostics.doctor.collect import Doctor
-from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.conntrack.revoked_connections import Revoked
 from vswitchctl.features.conntrack.small_fragments import SmallFragments
 from vswitchctl.features.conntrack.zone_limits import FairShare
 from vswitchctl.features.lan.gateway_announcements import GatewayAnnouncer
-from vswitchctl.features.lan.loop_probes import LoopProbes
 from vswitchctl.features.lan.mac_announcements import LanEntryAnnouncer
 from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
 from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus
@@ -85,10 +84,7 @@ def serve_api(core: Core, mark: Mark, listening: Listening, stack: ExitStack) ->
             LanEntryAnnouncer(store.read, loop),
             TranslationStandby(store.read, loop, peers, appctl),
         ),
-        DuplicateEvents(
-            *(host.switch_state.mac_faults, LoopProbes(settings.host, store.read, loop).send),
-            *(log.journal, instruments),
-        ),
+        FaultEvents(detectors=host.fault_detectors, journal=log.journal, instruments=instruments),
         DeviceMtus(store.read, loop),
         LeasePublisher(store.read, loop),
         UnconfirmedChanges(settings.host, store, host.writer.roll_back_unconfirmed, log.journal),

@@ -212,10 +212,12 @@ class MemoryService(DeclaredService):
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
         self.store = Capability(migrations=lambda: self.migration_views, read=MemoryStore(self).read)
-        self.switch_state = Capability(
-            macs=noted(self.asked, lambda _: self.mac_views),
-            connections=noted(self.asked, lambda _: self.connection_views),
-            flush=self._flush,
+        self.acl_counters = Capability(rules=self._rules)
+        self.mac_table = Capability(macs=noted(self.asked, lambda _: self.mac_views))
+        self.conntrack = Capability(
+            connections=noted(self.asked, lambda _: self.connection_views), flush=self._flush
+        )
+        self.qos_counters = Capability(
             meters=lambda bridge=None: _on(bridge, self.meter_views),
             queues=lambda bridge=None: _on(bridge, self.queue_views),
         )
@@ -280,7 +282,7 @@ class MemoryService(DeclaredService):
         self.asked.append(("flush", query))
         return FlushView(flushed=len(self.connection_views) - 1, left=1, reason="they are of ICMPv6")
 
-    def acls(self, topology: str | None = None) -> tuple[AclRuleView, ...]:
+    def _rules(self, topology: str | None = None) -> tuple[AclRuleView, ...]:
         if topology is not None:
             self.stored(topology)
         return tuple(view for view in self.rule_views if topology in (None, view.topology))

@@ -17,6 +17,8 @@ from vswitchctl.cli.show.leases import lease_state
 from vswitchctl.cli.show.nouns import SPELLINGS
 from vswitchctl.diagnostics.inventory.address_use import subnet_views
 from vswitchctl.errors import Conflict
+from vswitchctl.features.nat.views import nat_views
+from vswitchctl.features.routing.views import route_views
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.topology import TopologyDocument
@@ -162,7 +164,8 @@ def test_addresses_are_counted_for_each_subnet(cli: CommandLine) -> None:
 
 def test_the_allocator_can_assign_exactly_the_free_addresses() -> None:
     topology = load_text(SHOP, "yaml").require()
-    free = {view.subnet: view.free for view in subnet_views(Stored(topology, 1, {}))}
+    stored = Stored(topology, 1, {})
+    free = {view.subnet: view.free for view in subnet_views(stored, route_views(stored), nat_views(stored))}
     for network in topology.networks:
         pool = NetworkPools(topology, network, NamedAddresses(topology)).pools[0]
         used = {bare(address) for interface in topology.endpoints().values() for address in interface.ip}

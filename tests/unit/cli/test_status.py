@@ -8,7 +8,7 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from vswitchctl.diagnostics.doctor.site_status import site_status
 from vswitchctl.diagnostics.health import monitor
-from vswitchctl.diagnostics.health.observer import HostSnapshot, Observer
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.doctor import FindingView
@@ -77,7 +77,7 @@ def test_a_failed_topology_and_an_error_of_doctor_are_problems():
 
 def create_monitor(*observers, passes=None):
     passes = passes or [Pass()]
-    return monitor.HealthMonitor(lambda: HostSnapshot("hv1", {}, passes[-1]), observers)
+    return monitor.HealthMonitor(lambda: HealthSnapshot("hv1", {}, passes[-1]), observers)
 
 
 def working_uplink(snapshot):

@@ -34,7 +34,7 @@ router = noun_router("acls")
 @access(tenants=True)
 def acls(host: HostDep) -> tuple[AclRuleView, ...]:
     """List the ACL rules of all topologies, with their hit counters."""
-    return host.inventory.acls()
+    return host.acl_counters.rules()
 
 
 @router.get("/acls/log")
@@ -53,4 +53,4 @@ async def acl_log(
 @access(tenants=True)
 def topology_acls(name: str, host: HostDep) -> tuple[AclRuleView, ...]:
     """List the ACL rules of one topology, with their hit counters."""
-    return host.inventory.acls(name)
+    return host.acl_counters.rules(name)

@@ -74,7 +74,7 @@ def connections(host: HostDep, query: QueryDep) -> tuple[ConnectionView, ...]:
 
     The request fails if more than 20,000 connections match.
     """
-    return host.switch_state.connections(query)
+    return host.conntrack.connections(query)
 
 
 @router.get("/leaving", operation_id="get_leaving_connections")
@@ -107,4 +107,4 @@ def flush(host: HostDep, query: QueryDep) -> FlushView:
 
     Later packets of the deleted connections count as new connections.
     """
-    return host.switch_state.flush(query)
+    return host.conntrack.flush(query)

@@ -7,12 +7,15 @@ from typing import Annotated, Any, Final
 from fastapi import Query, Request, Response
 from pydantic import TypeAdapter
 
-from vswitchctl.api.dependencies import HostDep, InventoryDep
+from vswitchctl.api.dependencies import HostDep, InventoryDep, TenantDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
+from vswitchctl.features.acl.views import group_views
+from vswitchctl.features.qos.views import qos_views
+from vswitchctl.features.routing.views import router_views
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router
 from vswitchctl.model.views.connections import MacKind, MacQuery, MacView, MeterView, QueueView
@@ -67,23 +70,25 @@ def networks(host: HostDep, everywhere: EverywhereDep) -> tuple[NetworkView, ...
 
 @router.get("/routers", tags=["routers"])
 @access(tenants=True)
-def routers(inventory: InventoryDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
+def routers(host: HostDep, tenant: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
     """List the routers with their networks, gateways, routes and status."""
-    return inventory.routers(everywhere=everywhere)
+    if tenant:
+        return tenant.routers(everywhere=everywhere)
+    return host.inventory.list_with_status(router_views, everywhere=everywhere)
 
 
 @router.get("/groups", tags=["groups"])
 @access(tenants=True)
 def groups(host: HostDep) -> tuple[GroupView, ...]:
     """List the groups with their members or addresses, and the ACLs that refer to each group."""
-    return host.inventory.groups()
+    return host.inventory.list_views(group_views)
 
 
 @router.get("/qos", tags=["qos"])
 @access(tenants=True)
 def qos(host: HostDep) -> tuple[QosView, ...]:
     """List the QoS profiles with their limits, and the interfaces that use each profile."""
-    return host.inventory.qos()
+    return host.inventory.list_views(qos_views)
 
 
 @router.get("/macs", tags=["macs"])
@@ -114,14 +119,14 @@ def macs(
     kind: Annotated[MacKind | None, Query()] = None,
 ) -> tuple[MacView, ...]:
     """List the declared and the learned MAC addresses in the forwarding database (FDB) of the switches."""
-    return host.switch_state.macs(MacQuery(topology, tenant, network, bridge, mac, kind))
+    return host.mac_table.macs(MacQuery(topology, tenant, network, bridge, mac, kind))
 
 
 @router.get("/meters", tags=["meters"])
 @access(tenants=True)
 def meters(host: HostDep, bridge: Bridge = None) -> tuple[MeterView, ...]:
     """List the meters (rate limits), with the numbers of packets that each meter counted and dropped."""
-    return host.switch_state.meters(bridge)
+    return host.qos_counters.meters(bridge)
 
 
 @router.get("/queues", tags=["meters"])
@@ -130,7 +135,7 @@ def queues(host: HostDep, bridge: Bridge = None) -> tuple[QueueView, ...]:
 
     A queue for a guaranteed rate includes the name of the sending interface.
     """
-    return host.switch_state.queues(bridge)
+    return host.qos_counters.queues(bridge)
 
 
 @router.get("/protections", tags=["doctor"])

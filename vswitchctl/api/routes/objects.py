@@ -11,6 +11,11 @@ from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.tenant_views import own_address, own_interface, own_node, own_route, own_translation
+from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
+from vswitchctl.diagnostics.inventory.endpoints import portgroup_views
+from vswitchctl.features.acl.views import acl_summary_views
+from vswitchctl.features.nat.views import nat_views
+from vswitchctl.features.routing.views import route_views
 from vswitchctl.model.views.objects import (
     AclView,
     AddressView,
@@ -47,21 +52,21 @@ def interfaces(host: HostDep, tenant: TenantDep, everywhere: EverywhereDep) -> t
 @access(tenants=True)
 def portgroups(host: HostDep) -> tuple[PortGroupView, ...]:
     """List the port groups of the networks that VMs join by name."""
-    return host.inventory.portgroups()
+    return host.inventory.list_views(portgroup_views)
 
 
 @router.get("/acls:summary", tags=["acls"])
 @access(tenants=True)
 def acl_summaries(host: HostDep) -> tuple[AclView, ...]:
     """List the ACLs, each with its line in the file and the number of its rules."""
-    return host.inventory.acl_summaries()
+    return host.inventory.list_views(acl_summary_views)
 
 
 @router.get("/routes", tags=["routers"])
 @access(tenants=True)
 def routes(host: HostDep, tenant: TenantDep) -> tuple[RouteView, ...]:
     """List the connected and the static routes of each router."""
-    views = host.inventory.routes()
+    views = host.inventory.list_views(route_views)
     return tenant.reduced(views, own_route) if tenant else views
 
 
@@ -69,7 +74,7 @@ def routes(host: HostDep, tenant: TenantDep) -> tuple[RouteView, ...]:
 @access(tenants=True)
 def nat(host: HostDep, tenant: TenantDep) -> tuple[NatView, ...]:
     """List the source NAT addresses, the floating IPs and the port forwards of each router."""
-    views = host.inventory.nat()
+    views = host.inventory.list_views(nat_views)
     return tenant.reduced(views, own_translation) if tenant else views
 
 
@@ -77,14 +82,18 @@ def nat(host: HostDep, tenant: TenantDep) -> tuple[NatView, ...]:
 @access(tenants=True)
 def subnets(host: HostDep) -> tuple[SubnetView, ...]:
     """List the subnets with the numbers of their used, reserved and free addresses."""
-    return host.inventory.subnets()
+    return host.inventory.list_views(
+        lambda stored: subnet_views(stored, route_views(stored), nat_views(stored))
+    )
 
 
 @router.get("/addresses", tags=["networks"])
 @access(tenants=True)
 def addresses(host: HostDep, tenant: TenantDep, network: NetworkName = None) -> tuple[AddressView, ...]:
     """List the IP addresses that are assigned or reserved."""
-    views = host.inventory.addresses()
+    views = host.inventory.list_views(
+        lambda stored: address_views(stored, route_views(stored), nat_views(stored))
+    )
     if tenant:  # Gaps in the numbers would reveal how many addresses other tenants have.
         own_views = enumerate(tenant.reduced(views, own_address), 1)
         views = tuple(view.model_copy(update={"number": number}) for number, view in own_views)

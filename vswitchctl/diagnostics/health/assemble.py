@@ -1,35 +1,46 @@
-"""Create the health monitor of a host, with all observers."""
+"""Create the health monitor and the fault detectors of a host from the hooks of all features."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
-from vswitchctl.diagnostics.health import processes, routing, services, underlay
+from vswitchctl.diagnostics.health import processes
+from vswitchctl.diagnostics.health.fault_detectors import FaultDetector
+from vswitchctl.diagnostics.health.feature_hooks import HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.libvirt import observe_libvirt
 from vswitchctl.diagnostics.health.monitor import HealthMonitor
-from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.diagnostics.health.uplinks import UplinkObserver
+from vswitchctl.diagnostics.health.vm_interfaces import InterfaceObserver
 from vswitchctl.errors import Unreachable
+from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.intent import Intent
 
 
-def create_monitor(
-    sources: HealthSources,
-    read_intent: Callable[[], Intent],
-    process_problems: Callable[[], tuple[str, ...]],
-) -> HealthMonitor:
-    """Return a monitor that observes every kind of part."""
+def create_health_checks(
+    sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]
+) -> tuple[HealthMonitor, list[FaultDetector]]:
+    """Return a monitor that observes every kind of part, and the fault detectors of all features."""
     loop = sources.loop
 
-    def snapshot() -> HostSnapshot:
+    def snapshot() -> HealthSnapshot:
         intent: Intent = {}
         with suppress(Unreachable):  # The sync status and doctor report a database that was never read.
-            intent = {name: stored for name, stored in read_intent().items() if stored.concerns(loop.host)}
-        return HostSnapshot(loop.host, intent, loop.snapshot().last_pass)
+            intent = {
+                name: stored for name, stored in sources.read_intent().items() if stored.concerns(loop.host)
+            }
+        return HealthSnapshot(loop.host, intent, loop.snapshot().last_pass)
 
+    features = [hooks.create(sources) for hooks in load_hooks(HealthHooks).values()]
+    judges = [judge for feature in features for judge in feature.uplink_judges]
     observers = [
         *processes.observers(sources, process_problems),
-        *underlay.observers(sources),
-        *routing.observers(sources),
-        *services.observers(sources),
+        Observer(("uplink", "bond"), UplinkObserver(loop, sources.layouts, judges).observe, order=30),
+        Observer(("libvirt",), partial(observe_libvirt, loop), order=90),
+        Observer(("vm-interface",), InterfaceObserver(loop).observe, order=120),
+        *(observer for feature in features for observer in feature.observers),
     ]
-    return HealthMonitor(snapshot, observers)
+    detectors = [detector for feature in features for detector in feature.fault_detectors]
+    return HealthMonitor(snapshot, observers), detectors

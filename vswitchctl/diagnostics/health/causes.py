@@ -1,4 +1,4 @@
-"""The causes that can explain a fault of a gateway or of a next hop."""
+"""The causes with which one observer refers to the faults that another observer reports."""
 
 from __future__ import annotations
 
@@ -14,3 +14,13 @@ def host_causes(host: str) -> tuple[str, ...]:
 def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]:
     """Return the causes that can stop an uplink of a host from carrying traffic."""
     return *host_causes(host), uplink_cause(host, topology.name, f"nodes/{uplink}")
+
+
+def dhcp_cause(host: str, topology: str, network: str) -> str:
+    """Return the cause of all faults that follow from a network's stopped DHCP service."""
+    return f"dhcp:{host}:{topology}/{network}"
+
+
+def range_cause(topology: str, network: str) -> str:
+    """Return the cause of all faults that follow from a full address range. It is the same on all hosts."""
+    return f"address-range:{topology}/{network}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Vm
@@ -24,7 +24,7 @@ def needs_libvirt(intent: Intent) -> bool:
     )
 
 
-def observe_libvirt(loop: LoopHandle, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def observe_libvirt(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
     """Yield one view for each libvirt URI, unless no topology needs libvirt."""
     if loop.domains is None or not needs_libvirt(snapshot.intent):
         return

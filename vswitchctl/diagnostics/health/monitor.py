@@ -10,7 +10,7 @@ from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot, Observer
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.views.health import Health, HealthView, PartKind, host_cause, switch_cause
 from vswitchctl.time_scale import scaled
@@ -43,9 +43,9 @@ class _Observation:
 class HealthMonitor:
     """Reports the health of this host's parts. Any thread may use it."""
 
-    def __init__(self, snapshot: Callable[[], HostSnapshot], observers: Iterable[Observer]) -> None:
+    def __init__(self, snapshot: Callable[[], HealthSnapshot], observers: Iterable[Observer]) -> None:
         self._snapshot = snapshot
-        self._observers = tuple(observers)
+        self._observers = sorted(observers, key=lambda observer: observer.order)
         self._lock = threading.Lock()
         self._observations: dict[Observer, _Observation] = {}
 
@@ -69,7 +69,7 @@ class HealthMonitor:
                 views += _unknown_parts(observer, snapshot, reason)
         return tuple(view for view in views if not kinds or view.kind in kinds)
 
-    def _start(self, observer: Observer, snapshot: HostSnapshot) -> _Observation:
+    def _start(self, observer: Observer, snapshot: HealthSnapshot) -> _Observation:
         """Start an observation, unless one is running or has just finished."""
         observation = self._observations.get(observer)
         if observation is None or not observation.is_reusable(observer, snapshot.last_pass.number):
@@ -80,7 +80,7 @@ class HealthMonitor:
         return observation
 
 
-def _observe(observer: Observer, snapshot: HostSnapshot, observation: _Observation) -> None:
+def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observation) -> None:
     try:
         views = tuple(_completed(view, snapshot) for view in observer.observe(snapshot))
     except (VswitchctlError, OSError) as error:
@@ -92,7 +92,7 @@ def _observe(observer: Observer, snapshot: HostSnapshot, observation: _Observati
     observation.views.set_result(views)
 
 
-def _completed(view: HealthView, snapshot: HostSnapshot) -> HealthView:
+def _completed(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
     """Add the host, the source line and a default cause, so that the observers do not have to."""
     stored = snapshot.intent.get(view.topology)
     host = view.host or snapshot.host
@@ -101,7 +101,7 @@ def _completed(view: HealthView, snapshot: HostSnapshot) -> HealthView:
     return view.model_copy(update={"host": host, "source": source, "cause": cause if view.is_fault else ""})
 
 
-def _unknown_parts(observer: Observer, snapshot: HostSnapshot, reason: str) -> tuple[HealthView, ...]:
+def _unknown_parts(observer: Observer, snapshot: HealthSnapshot, reason: str) -> tuple[HealthView, ...]:
     """Return one view for each kind that the observer could not observe."""
     return tuple(
         HealthView(

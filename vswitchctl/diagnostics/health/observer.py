@@ -6,14 +6,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.inventory.switch_state import SwitchStateService
-from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import HealthView, PartKind
-from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 
 PROBE_TIMEOUT: Final = scaled(1.0)
@@ -21,18 +16,7 @@ PROBE_TIMEOUT: Final = scaled(1.0)
 
 
 @dataclass(frozen=True, slots=True)
-class HealthSources:
-    """The drivers and services from which observers read."""
-
-    settings: Callable[[], Settings]
-    loop: LoopHandle
-    appctl: Unixctl
-    switch_state: SwitchStateService
-    peers: Peers | None
-
-
-@dataclass(frozen=True, slots=True)
-class HostSnapshot:
+class HealthSnapshot:
     """The topologies that have a part on this host, and the result of the last reconcile pass."""
 
     host: str
@@ -49,5 +33,7 @@ class Observer:
     """
 
     kinds: tuple[PartKind, ...]
-    observe: Callable[[HostSnapshot], Iterable[HealthView]]
+    observe: Callable[[HealthSnapshot], Iterable[HealthView]]
     is_cached: bool = True
+    order: int = 1000
+    """The monitor returns the results of observers with a lower number first."""

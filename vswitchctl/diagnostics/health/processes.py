@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot, Observer
+from vswitchctl.diagnostics.health.feature_hooks import HealthSources
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.drivers.ovsdb.place import start_remedy
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
@@ -21,14 +22,14 @@ SWITCH_TIMEOUT: Final = scaled(2.5)
 def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Observer]:
     """Return the observers. `process_problems` describes the servers of this host that keep failing."""
     return [
-        Observer(("host",), partial(_observe_host, sources, process_problems)),
+        Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
         # Readers use the switch only if it works. An outdated "ok" would make them wait for long timeouts.
-        Observer(("switch",), partial(_observe_switch, sources), is_cached=False),
+        Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
     ]
 
 
 def _observe_host(
-    sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HostSnapshot
+    sources: HealthSources, process_problems: Callable[[], tuple[str, ...]], snapshot: HealthSnapshot
 ) -> Iterator[HealthView]:
     host = snapshot.host
     problems = [*process_problems(), *(["its reconcile loop hangs"] if sources.loop.snapshot().hang else [])]
@@ -46,7 +47,7 @@ def _observe_host(
     )
 
 
-def _observe_switch(sources: HealthSources, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
     """Return the health of Open vSwitch.
 
     The result also has a copy of that view for each bridge that depends on Open vSwitch. The copies have an
@@ -60,7 +61,7 @@ def _observe_switch(sources: HealthSources, snapshot: HostSnapshot) -> Iterator[
             yield switch.model_copy(update={**fields, "name": "", "ports": (), "blocks": ()})
 
 
-def _switch_health(sources: HealthSources, snapshot: HostSnapshot) -> HealthView:
+def _switch_health(sources: HealthSources, snapshot: HealthSnapshot) -> HealthView:
     host, settings = snapshot.host, sources.settings()
     switch = partial(HealthView, kind="switch", name="Open vSwitch", cause=switch_cause(host))
     try:

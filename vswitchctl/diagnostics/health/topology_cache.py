@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.reconcile.passes import Pass
@@ -20,7 +20,7 @@ class TopologyCache(Generic[T]):
         self._derive = derive
         self._results: dict[str, Latest[list[T]]] = {}
 
-    def items(self, snapshot: HostSnapshot) -> Iterator[T]:
+    def items(self, snapshot: HealthSnapshot) -> Iterator[T]:
         """Yield the derived items of all topologies."""
         self._results = {name: self._results.get(name) or Latest(self._derive) for name in snapshot.intent}
         for name, stored in sorted(snapshot.intent.items()):

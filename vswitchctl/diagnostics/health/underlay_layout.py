@@ -1,20 +1,23 @@
-"""The uplinks and tunnels that a topology declares. They are derived once for each topology."""
+"""The uplinks and tunnels that a topology declares, and the state of the switches that have them."""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.errors import Unreachable
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import is_switch, placement, remote_switches, tunnel_addresses
 from vswitchctl.model.state.bond_ports import bond_ports
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.resources import PortKey
+from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import uplink_cause
+from vswitchctl.reconcile.handle import LoopHandle
 
 
 class UplinkPlace(NamedTuple):
@@ -90,7 +93,7 @@ class Layouts:
         self._lock = threading.Lock()
         self._cache: dict[str, Latest[Layout]] = {}
 
-    def of(self, snapshot: HostSnapshot) -> Iterator[tuple[Stored, Layout]]:
+    def of(self, snapshot: HealthSnapshot) -> Iterator[tuple[Stored, Layout]]:
         """Return each topology of the host with its layout."""
         with self._lock:
             self._cache = {name: self._cache.get(name) or Latest(layout_of) for name in snapshot.intent}
@@ -99,3 +102,19 @@ class Layouts:
                 for name, stored in sorted(snapshot.intent.items())
             ]
         return iter(layouts)
+
+
+def read_switch(loop: LoopHandle, stored: Stored, place: str) -> ObservedOvs | None:
+    """Return the state of this host's switch or of a remote switch, or None if it is not available.
+
+    The observer of the kind 'switch' and the sync status report a database that does not reply.
+    """
+    if is_switch(place):
+        switch = remote_switches(stored.topology)[place]
+        remote_loop = loop.at(next(iter(switch.sessions)))
+        if remote_loop is loop or not switch.ovsdb:
+            return None
+        loop = remote_loop
+    with suppress(Unreachable):
+        return loop.ovs.read() if loop.ovs.connected else None
+    return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from vswitchctl.features.libvirt_networks.health import range_cause
+from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.model.document.vlan_interfaces import nic_of, tag_of
 from vswitchctl.model.state.intent import Stored, nodes_at
 from vswitchctl.model.state.members import libvirt_names

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from vswitchctl.compiler.vifs import PLUGGABLE
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.diagnostics.health.causes import dhcp_cause
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache, is_applied
 from vswitchctl.diagnostics.health.vm_expectations import (
     ExpectedInterface,
@@ -27,7 +28,6 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_refused_nic,
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
-from vswitchctl.features.dhcp.health import dhcp_cause
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.members import is_ours
@@ -70,7 +70,7 @@ class _Domains:
 class _Evidence:
     """The measurements of one observation. `senders` has an entry for each TAP device that was probed."""
 
-    snapshot: HostSnapshot
+    snapshot: HealthSnapshot
     ports: Mapping[Owner, Sequence[PortKey]]
     mtus: Mapping[str, int] = field(default_factory=dict)
     senders: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
@@ -91,7 +91,7 @@ class InterfaceObserver:
         self._history.record(last_pass, last_pass)
         loop.watch(self._history)
 
-    def observe(self, snapshot: HostSnapshot) -> list[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> list[HealthView]:
         """Return one view for each interface and each refused NIC."""
         parts, driver = list(self._expected.items(snapshot)), self._loop.domains
         if not parts or driver is None:
@@ -121,7 +121,7 @@ class InterfaceObserver:
         self._unread.rotate(-len(batch))
         return set(batch)
 
-    def _measure(self, parts: Sequence[_Expected], domains: _Domains, snapshot: HostSnapshot) -> _Evidence:
+    def _measure(self, parts: Sequence[_Expected], domains: _Domains, snapshot: HealthSnapshot) -> _Evidence:
         evidence = _Evidence(snapshot, self._ports(snapshot.last_pass.desired))
         plugged = [
             (part, nic.device)

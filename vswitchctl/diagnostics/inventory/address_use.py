@@ -1,6 +1,7 @@
 """List the IP addresses of each network with their holders, and count them. The module is pure.
 
 The counts are computed from ranges, so the size of a subnet does not affect the time that they take.
+The caller supplies the topology's routes and NAT entries, because next hops and NAT also occupy addresses.
 """
 
 from __future__ import annotations
@@ -11,10 +12,9 @@ from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
-from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end
-from vswitchctl.model.views.objects import AddressView, HolderKind, SubnetView
+from vswitchctl.model.views.objects import AddressView, HolderKind, NatView, RouteView, SubnetView
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare
 from vswitchctl.topology.addresses.ranges import Span, SpanSet, without
 from vswitchctl.topology.addresses.subnet_index import index_subnets
@@ -37,10 +37,15 @@ class _Holding(NamedTuple):
     source: str | None = None
 
 
-def address_views(stored: Stored) -> Iterator[AddressView]:
+def address_views(
+    stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
+) -> Iterator[AddressView]:
     """Yield the addresses that have a holder or are reserved, sorted by network and address."""
     topology = stored.topology
-    holdings = sorted(_holdings(stored), key=lambda holding: (holding.network, Span.of(holding.address)))
+    holdings = sorted(
+        _holdings(stored, routes, translations),
+        key=lambda holding: (holding.network, Span.of(holding.address)),
+    )
     for number, holding in enumerate(holdings, 1):
         index = index_subnets(topology.networks[holding.network].subnets)
         position = next(iter(index.positions(*Span.of(holding.address))), None)
@@ -52,11 +57,13 @@ def address_views(stored: Stored) -> Iterator[AddressView]:
         )
 
 
-def subnet_views(stored: Stored) -> Iterator[SubnetView]:
+def subnet_views(
+    stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
+) -> Iterator[SubnetView]:
     """Yield the counts of every subnet. The free addresses are those that the allocator can choose."""
     topology = stored.topology
     used_spans = defaultdict[str, list[Span]](list)
-    for holding in _holdings(stored):
+    for holding in _holdings(stored, routes, translations):
         if holding.kind != "reserved":
             used_spans[holding.network].append(Span.of(holding.address))
     named_addresses = NamedAddresses(topology)
@@ -96,9 +103,13 @@ def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
             yield bare(pair.ip)
 
 
-def _holdings(stored: Stored) -> Iterable[_Holding]:
+def _holdings(
+    stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
+) -> Iterable[_Holding]:
     topology = stored.topology
-    return dict.fromkeys(chain(_of_networks(topology), _of_routers(stored), _of_interfaces(stored)))
+    return dict.fromkeys(
+        chain(_of_networks(topology), _of_routers(routes, translations), _of_interfaces(stored))
+    )
 
 
 def _of_networks(topology: Topology) -> Iterator[_Holding]:
@@ -115,16 +126,16 @@ def _of_networks(topology: Topology) -> Iterator[_Holding]:
         yield from (_Holding(name, addresses, "reserved", entity) for addresses in network.reserved)
 
 
-def _of_routers(stored: Stored) -> Iterable[_Holding]:
+def _of_routers(routes: Iterable[RouteView], translations: Iterable[NatView]) -> Iterable[_Holding]:
     """Return the next hops and the NAT addresses. An address that a router uses twice is listed once."""
     next_hops = (
         _Holding(route.network, route.via, "next-hop", route.entity, route.router, source=route.source)
-        for route in route_views(stored)
+        for route in routes
         if route.via and route.network
     )
     translated = (
         _Holding(entry.outside, entry.address, "nat", entry.entity, entry.router, source=entry.source)
-        for entry in nat_views(stored)
+        for entry in translations
         if entry.outside and entry.address
     )
     holdings: dict[_Holding, _Holding] = {}

@@ -7,22 +7,16 @@ from datetime import UTC, datetime
 from typing import TypeVar
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.inventory.address_use import address_views, subnet_views
 from vswitchctl.diagnostics.inventory.endpoints import (
-    acl_summaries,
     interface_views,
     node_views,
-    portgroup_views,
 )
 from vswitchctl.diagnostics.inventory.host_parts import RemoteStates, ask_parts, merged_state, own_parts
 from vswitchctl.diagnostics.inventory.nouns import (
     StatusOf,
     generation_views,
-    group_views,
     host_labels,
     network_views,
-    qos_views,
-    router_views,
 )
 from vswitchctl.diagnostics.inventory.tenants import layouts, owned_by_tenants, tenant_views
 from vswitchctl.diagnostics.inventory.views import (
@@ -33,26 +27,20 @@ from vswitchctl.diagnostics.inventory.views import (
     topology_view,
 )
 from vswitchctl.errors import NotFound
-from vswitchctl.features.routing.views import nat_views, route_views
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Intent, Stored, entities_at
 from vswitchctl.model.topology import Topology, entities
-from vswitchctl.model.views.entities import GenerationView, GroupView, NetworkView, QosView, RouterView
+from vswitchctl.model.views.entities import GenerationView, NetworkView
 from vswitchctl.model.views.inventory import LinkView, PartView, TenantView, TopologyView
 from vswitchctl.model.views.objects import (
-    AclView,
-    AddressView,
     InterfaceView,
-    NatView,
     NodeView,
-    PortGroupView,
-    RouteView,
-    SubnetView,
 )
 from vswitchctl.model.views.topology import TopologyDetail, TopologyDocument
 from vswitchctl.reconcile.handle import LoopHandle
 
+AnyView = TypeVar("AnyView")
 Placed = TypeVar("Placed", NodeView, InterfaceView)
 
 
@@ -151,25 +139,21 @@ class DeclaredService:
         owned = self._owned(*[stored.topology for stored in intent])
         return tuple(view for name, mine in owned.items() for view in tenant_views(name, mine, states))
 
+    def list_views(self, build_views: Callable[[Stored], Iterable[AnyView]]) -> tuple[AnyView, ...]:
+        """Return the views that a function builds from each topology."""
+        return tuple(view for stored in self._each() for view in build_views(stored))
+
+    def list_with_status(
+        self, build_views: Callable[[Stored, StatusOf], Iterable[AnyView]], *, everywhere: bool = False
+    ) -> tuple[AnyView, ...]:
+        """Return views that have a sync status. If `everywhere` is set, the status covers all hosts."""
+        intent = self._each()
+        worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
+        return tuple(view for stored in intent for view in build_views(stored, worst))
+
     def networks(self, *, everywhere: bool = False) -> tuple[NetworkView, ...]:
-        """everywhere: as of `topologies`."""
-        intent = self._each()
-        worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
-        return tuple(view for stored in intent for view in network_views(stored, worst))
-
-    def qos(self) -> tuple[QosView, ...]:
-        """QoS profiles of every topology."""
-        return tuple(view for stored in self._each() for view in qos_views(stored))
-
-    def groups(self) -> tuple[GroupView, ...]:
-        """Groups of every topology."""
-        return tuple(view for stored in self._each() for view in group_views(stored))
-
-    def routers(self, *, everywhere: bool = False) -> tuple[RouterView, ...]:
-        """everywhere: as of `topologies`."""
-        intent = self._each()
-        worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
-        return tuple(view for stored in intent for view in router_views(stored, worst))
+        """Return all networks. If `everywhere` is set, their status covers all hosts."""
+        return self.list_with_status(network_views, everywhere=everywhere)
 
     def nodes(self, *, everywhere: bool = False) -> tuple[NodeView, ...]:
         """Return the nodes of all hosts if `everywhere` is set, and otherwise the nodes of this host."""
@@ -182,28 +166,8 @@ class DeclaredService:
     def _placed(
         self, build_views: Callable[[Stored, StatusOf], Iterable[Placed]], everywhere: bool
     ) -> tuple[Placed, ...]:
-        intent = self._each()
-        worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
-        views = (view for stored in intent for view in build_views(stored, worst))
+        views = self.list_with_status(build_views, everywhere=everywhere)
         return tuple(view for view in views if everywhere or view.host in ("", self._loop.host))
-
-    def portgroups(self) -> tuple[PortGroupView, ...]:
-        return tuple(view for stored in self._each() for view in portgroup_views(stored))
-
-    def acl_summaries(self) -> tuple[AclView, ...]:
-        return tuple(view for stored in self._each() for view in acl_summaries(stored))
-
-    def routes(self) -> tuple[RouteView, ...]:
-        return tuple(view for stored in self._each() for view in route_views(stored))
-
-    def nat(self) -> tuple[NatView, ...]:
-        return tuple(view for stored in self._each() for view in nat_views(stored))
-
-    def subnets(self) -> tuple[SubnetView, ...]:
-        return tuple(view for stored in self._each() for view in subnet_views(stored))
-
-    def addresses(self) -> tuple[AddressView, ...]:
-        return tuple(view for stored in self._each() for view in address_views(stored))
 
     def _elsewhere(self, intent: Collection[Stored]) -> RemoteStates | None:
         """The state of these topologies on other hosts; None where no other host can be asked."""

@@ -1,4 +1,4 @@
-"""Build the API views of nodes, interfaces, port groups and ACLs. The module is pure."""
+"""Build the API views of nodes, interfaces and port groups. The module is pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from vswitchctl.model.topology import (
     link_name,
     split_end,
 )
-from vswitchctl.model.views.objects import AclView, InterfaceView, NodeView, PortGroupView
+from vswitchctl.model.views.objects import InterfaceView, NodeView, PortGroupView
 from vswitchctl.topology.members import effective
 
 
@@ -99,19 +99,6 @@ def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:
                 policy=policy,
                 interfaces=tuple(interfaces[name, group]),
             )
-
-
-def acl_summaries(stored: Stored) -> Iterator[AclView]:
-    """Yield every ACL, without its rules."""
-    for name, rules in stored.topology.acls.items():
-        entity = f"acls/{name}"
-        yield AclView(
-            topology=stored.topology.name,
-            name=name,
-            entity=entity,
-            source=stored.source(entity),
-            rules=len(rules),
-        )
 
 
 def _links_by_end(stored: Stored) -> dict[str, tuple[str, str]]:

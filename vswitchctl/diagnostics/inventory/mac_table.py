@@ -1,4 +1,4 @@
-"""MAC table (FDB) of the switches: declared and learned MACs, and those that port security refused. Pure."""
+"""List the MAC table (FDB) of the switches: declared, learned and refused MAC addresses."""
 
 from __future__ import annotations
 
@@ -6,17 +6,24 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
 
+from vswitchctl.diagnostics.flows.answer import FlowService
+from vswitchctl.diagnostics.flows.dump import FlowReads
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.errors import UserError
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.state.domains import Addresses, VifKey
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.topology import Interface, LinuxBridge, Vm, split_end
-from vswitchctl.model.views.connections import MacQuery, MacView
+from vswitchctl.model.views.connections import (
+    MacQuery,
+    MacView,
+)
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
+from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.paths import Wires, wires
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
@@ -204,3 +211,43 @@ def mac_views(
     for bridge in macs.bridges:
         views += macs.learned(bridge, read(bridge))
     return tuple(sorted(views, key=lambda v: (v.topology, v.network, v.mac, v.kind, v.bridge, v.ofport or 0)))
+
+
+class MacTableService:
+    """Reads the MAC tables without waiting for the reconcile loop. Any thread may use the service."""
+
+    def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
+        self._flows = flows
+        self._loop = loop
+        self.learned_flows = FlowReads(self._read_learned, flows.moment)
+
+    def macs(self, query: MacQuery) -> tuple[MacView, ...]:
+        """The MAC table (FDB) of the switches. Raises NotFound, UserError, Unreachable."""
+        names = self._flows.names()
+        return mac_views(names, query, self.learned_flows, lambda: self._leases(names))
+
+    def _read_learned(self, bridge: str) -> FlowDump:
+        return self._loop.at(bridge).openflow.dump_tables(bridge, TABLES)
+
+    def _leases(self, names: HostNames) -> Mapping[VifKey, Addresses]:
+        """By names of domains, and by UUIDs; libvirt is asked only where an address may be missing."""
+        domains = self._loop.domains
+        if domains is None or not any(
+            _has_unaddressed(stored.topology.nodes) for stored in names.intent.values()
+        ):
+            return {}
+        leases = dict(domains.addresses())
+        by_name = {
+            VifKey(domain.name, interface.mac): leases[key]
+            for domain in domains.read().domains
+            for interface in domain.interfaces
+            if (key := VifKey(domain.uuid, interface.mac)) in leases
+        }
+        return leases | by_name
+
+
+def _has_unaddressed(nodes: Mapping[str, object]) -> bool:
+    return any(
+        isinstance(node, Vm) and any(not interface.ip for interface in node.interfaces.values())
+        for node in nodes.values()
+    )

@@ -1,60 +1,26 @@
-"""API queries of this host's state: its bridges, its ports, and hit counts of ACL rules."""
+"""Build the API views of this host, its bridges and its ports."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable
 
 import vswitchctl
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
+from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.inventory.host_parts import ANSWER_TIMEOUT
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import Conflict, RetryableError, Unreachable
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.hosts import Question
-from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedOvs
-from vswitchctl.model.views.acls import AclRuleView
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
-from vswitchctl.pipeline.cookies import rules_of
-from vswitchctl.pipeline.tables import RULE_TABLES
 from vswitchctl.reconcile.handle import LoopHandle
-
-Counts = Mapping[int, tuple[int, int]]
-"""Cookie -> packets and bytes."""
-
-
-def rule_words(rule: Rule) -> str:
-    """What a rule matches: 'tcp 80, 443 from group clients'."""
-    words = [str(rule.protocol)]
-    if rule.ports:
-        words.append(", ".join(map(str, rule.ports)))
-    if rule.icmp_type is not None:
-        words.append(f"type {rule.icmp_type}")
-    for kind, name in rule.peer.named.items():
-        words += ["from" if rule.direction == "in" else "to", *(() if kind == "cidr" else (kind,)), name]
-    if not rule.stateful:
-        words.append("stateless")
-    return " ".join(words)
-
 
 PASS_TIMEOUT = 0.2
 """The state of a host waits this many seconds for the running pass, which may itself wait for the switch."""
-
-
-def acl_views(stored: Stored, counts: Counts) -> Iterator[AclRuleView]:
-    """Every rule of a topology, in the order of the file."""
-    for acl, number, rule, mark in rules_of(stored.topology, stored.places):
-        packets, octets = counts.get(mark, (0, 0))
-        yield AclRuleView(
-            topology=stored.topology.name, acl=acl, number=number, direction=rule.direction,
-            action=rule.action, words=rule_words(rule), description=rule.description,
-            packets=packets, bytes=octets, source=stored.source(f"acls/{acl}", number),
-        )  # fmt: skip
 
 
 class ObservedService(DeclaredService):
@@ -197,24 +163,3 @@ class ObservedService(DeclaredService):
                 )
             )  # fmt: skip
         return tuple(views)
-
-    def acls(self, topology: str | None = None) -> tuple[AclRuleView, ...]:
-        """Every rule of every topology, or of one, with its counters. Raises NotFound, Unreachable."""
-        intent = self._declared.read()
-        names = sorted(intent) if topology is None else [find(intent, topology).topology.name]
-        selected = [intent[name] for name in names]
-        counts = self._counts({stored.topology.name for stored in selected if stored.topology.acls})
-        return tuple(view for stored in selected for view in acl_views(stored, counts))
-
-    def _counts(self, topologies: Collection[str]) -> dict[int, tuple[int, int]]:
-        """(packets, bytes) by cookie in the tables of rules, on the bridges of these topologies."""
-        packets, octets = Counter[int](), Counter[int]()
-        last = self._loop.snapshot().last_pass
-        for bridge, spec in sorted(last.desired.ovs.bridges.items()):
-            if spec.owner.topology in topologies:
-                for cookie, (rule_counts, size) in (
-                    self._loop.at(bridge).openflow.counts(bridge, RULE_TABLES).items()
-                ):
-                    packets[cookie] += rule_counts
-                    octets[cookie] += size
-        return {cookie: (packets[cookie], octets[cookie]) for cookie in packets}

@@ -34,8 +34,10 @@ class Instruments(Watcher):
         )
         self._passes = _counter(metric_families.PASSES, registry)
         self._flow_mods = _counter(metric_families.FLOW_MODS, registry)
-        family = metric_families.UPLINK_LOOPS
-        self._loops = Gauge(family.name, family.help, family.labels, registry=registry)
+        self._fault_gauges = {
+            gauge.name: Gauge(gauge.name, gauge.help, gauge.labels, registry=registry)
+            for gauge in metric_families.FAULT_GAUGES
+        }
         self._transactions = _counter(metric_families.TRANSACTIONS, registry)
         family = metric_families.TRANSACTION_SECONDS
         self._transaction_seconds = Histogram(
@@ -70,10 +72,9 @@ class Instruments(Watcher):
         if pass_changes.flow_mods:
             self._flow_mods.inc(sum(pass_changes.flow_mods.values()))
 
-    def looped(self, topology: str, uplink: str, network: str, there: bool) -> None:
-        """A loop behind an uplink was found, or is gone."""
-        labels = topology, f"nodes/{uplink}", network
-        self._loops.labels(*labels).set(there)
+    def set_fault_gauge(self, name: str, labels: Iterable[str], *, is_present: bool) -> None:
+        """Record that a lasting fault has started or ended."""
+        self._fault_gauges[name].labels(*labels).set(is_present)
 
     def intent_transaction(self, seconds: float, done: bool) -> None:
         self._transaction("intent", seconds, done)

@@ -336,6 +336,9 @@ REQUESTS = Family(
     ),
 )
 
+FAULT_GAUGES = (UPLINK_LOOPS,)
+"""The gauges that fault detectors set while a fault lasts."""
+
 FAMILIES: tuple[Family, ...] = (
     BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
     DHCP_UP, UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,

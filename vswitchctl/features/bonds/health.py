@@ -1,15 +1,21 @@
-"""Distinguish a bond that is still negotiating LACP from a bond whose switch does not negotiate."""
+"""Judge the health of bonds by the links of their members and by LACP."""
 
 from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from functools import partial
 from math import inf
 from typing import Final
 
-from vswitchctl.model.state.bond import BondState
-from vswitchctl.model.state.resources import PortKey
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, describe_place
+from vswitchctl.diagnostics.health.uplinks import uplink_blocks, uplink_view
+from vswitchctl.model.state.bond import LACP_REMEDY, BondState
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import ObservedOvs, PortKey
+from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
@@ -49,3 +55,65 @@ class LacpNegotiations(Watcher):
         """Check whether a member without a partner has come up only recently."""
         with self._lock:
             return time.monotonic() < self._up_since.get((bond, member), inf) + NEGOTIATION_TIMEOUT
+
+
+def judge_bond(
+    uplink: UplinkPlace,
+    states: Mapping[str, LinkState],
+    bond: BondState | None,
+    negotiating: Collection[str] = (),
+) -> HealthView:
+    """Return the health of a bond. `negotiating` names the members that may still find their partner."""
+    view, bond_name = uplink_view(uplink), f"{uplink.name} of {describe_place(uplink.place)}"
+    failed = {name: state for name, state in states.items() if state is not LinkState.UP}
+    silent = [name for name in (bond.without_partner if bond else ()) if name not in failed]
+    refused = ", ".join(name for name in silent if name not in negotiating)
+    if failed:
+        details = ", and ".join(f"{name} {state.value}" for name, state in failed.items())
+        name, state = next(iter(failed.items()))
+        view = partial(view, remedy=state.remedy(name, uplink.place))
+        if len(failed) == len(states):
+            reason = f"bond {bond_name} has no working member: {details}"
+            return view(health=Health.DOWN, reason=reason, blocks=uplink_blocks(uplink))
+        sentences = [f"bond {bond_name} has lost a member: {details}"]
+        if refused:
+            sentences.append(f"The physical switch does not negotiate LACP on {refused}")
+        return view(health=Health.DEGRADED, reason=". ".join(sentences))
+    if refused:
+        # With lacp-fallback-ab, a bond without any partner works as active-backup: ovs-vswitchd.conf.db(5).
+        return view(
+            health=Health.DEGRADED,
+            reason=(
+                f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so only "
+                "one member carries traffic"
+                if len(silent) == len(states)
+                else f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so "
+                "the bond has lost capacity"
+            ),
+            remedy=f"{LACP_REMEDY[0].upper()}{LACP_REMEDY[1:]}.",
+        )
+    if silent:
+        return view(health=Health.UNCHECKED, reason=f"bond {bond_name} is still negotiating LACP")
+    return view(health=Health.OK)
+
+
+def _judge_if_bonded(
+    negotiations: LacpNegotiations,
+    uplink: UplinkPlace,
+    states: Mapping[str, LinkState],
+    ovs: ObservedOvs | None,
+) -> HealthView | None:
+    if not uplink.node.bonded:
+        return None
+    port = uplink.device_port
+    negotiating = [name for name in states if negotiations.is_negotiating(port, name)]
+    return judge_bond(uplink, states, None if ovs is None else ovs.bonds.get(port), negotiating)
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    negotiations = LacpNegotiations(sources.loop)
+    sources.loop.watch(negotiations)
+    return FeatureHealth(uplink_judges=(partial(_judge_if_bonded, negotiations),))
+
+
+HOOKS = HealthHooks(_create)

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HostSnapshot
+from vswitchctl.diagnostics.health.causes import dhcp_cause
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.topology_cache import is_applied
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, LOG_COMMAND, Instance, process_name
 from vswitchctl.drivers.dnsmasq.liveness import replying_services
@@ -24,12 +26,7 @@ IPV6_START_TIMEOUT: Final = scaled(4.0)
 """A new IPv6 address is unusable until duplicate address detection ends, which takes up to two seconds."""
 
 
-def dhcp_cause(host: str, topology: str, network: str) -> str:
-    """Return the cause of all faults that follow from a network's stopped DHCP service."""
-    return f"dhcp:{host}:{topology}/{network}"
-
-
-def observe_dhcp(loop: LoopHandle, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
     """Yield one view for each network. A network has one dnsmasq for each of its bridges on this host."""
     desired = snapshot.last_pass.desired
     if not desired.services:
@@ -93,7 +90,7 @@ def _is_starting(namespace: str, address: str) -> bool:
     return ":" in address and not instance.problem and instance.age < IPV6_START_TIMEOUT
 
 
-def _diagnose(instance: Instance, owner: Owner, snapshot: HostSnapshot) -> tuple[str, str]:
+def _diagnose(instance: Instance, owner: Owner, snapshot: HealthSnapshot) -> tuple[str, str]:
     """Return why a dnsmasq does not reply, and the remedy."""
     host, pid = snapshot.host, instance.pid
     if pid is not None:
@@ -114,3 +111,10 @@ def _diagnose(instance: Instance, owner: Owner, snapshot: HostSnapshot) -> tuple
         problem,
         f"dnsmasq is restarted automatically. To find out why it exits, run on host {host}: {LOG_COMMAND}",
     )
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    return FeatureHealth(observers=(Observer(("dhcp",), partial(observe_dhcp, sources.loop), order=100),))
+
+
+HOOKS = HealthHooks(_create)

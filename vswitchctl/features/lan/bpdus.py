@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.model.flow import CountedFlow, Flow, table_id
 from vswitchctl.model.topology import Uplink
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS
@@ -68,3 +70,21 @@ def findings(found: Iterable[BpduPort]) -> Iterator[FindingView]:
             area="switch", check="spanning tree", level="ok" if one.uplink else "warning", found=one.text,
             remedy="" if one.uplink else REMEDY, topology=one.topology, entity=one.entity, source=one.source,
         )  # fmt: skip
+
+
+def report_bpdus(ports: Sequence[BpduPort]) -> Detection:
+    """Return an event and a result of `doctor` for each port that receives BPDUs."""
+    return Detection(
+        events={("bpdu", port.topology, port.entity, port.bridge): _event(port) for port in ports},
+        findings=lambda _: findings(ports),
+    )
+
+
+def _event(port: BpduPort) -> NewEvent:
+    return NewEvent(
+        EventKind.BPDU_SEEN,
+        port.text,
+        port.topology,
+        port.entity,
+        {"bridge": port.bridge, "port": port.behind},
+    )

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from vswitchctl.diagnostics.health.causes import uplink_causes
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import layout_parts
@@ -40,7 +40,7 @@ class GatewayObserver:
         self._missing = frozenset[Candidate]()
         self._generations: Mapping[str, int] = {}
 
-    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
         if generations != self._generations:  # The apply may have repaired a missing peer just now.
             self._generations, self._missing = generations, frozenset()
@@ -59,7 +59,7 @@ class GatewayObserver:
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
 
-    def _gateways(self, snapshot: HostSnapshot) -> Iterator[tuple[Topology, Gateway]]:
+    def _gateways(self, snapshot: HealthSnapshot) -> Iterator[tuple[Topology, Gateway]]:
         """Return the gateways whose bridges the last pass has configured."""
         self._layouts = {
             name: self._layouts.get(name) or Latest(_layout, _layout_inputs)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, UplinkPlace
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
@@ -63,7 +63,7 @@ class VlanObserver:
         self._selections: dict[str, Latest[list[VlanPath]]] = {}
         self._has_replied = set[PathKey]()
 
-    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         self._selections = {
             name: self._selections.get(name) or Latest(select_paths) for name in snapshot.intent
         }
@@ -87,7 +87,7 @@ class VlanObserver:
             for view in judge_vlans(own_paths, results):
                 yield view.model_copy(update={"source": source})
 
-    def _probe(self, snapshot: HostSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
+    def _probe(self, snapshot: HealthSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
         """Return whether each path works. A silent path is left out unless its peer should have replied."""
         ofports = {} if snapshot.last_pass.ovs is None else snapshot.last_pass.ovs.ofports
         probe = partial(probe_paths, self._loop.openflow, ofports)
@@ -107,7 +107,7 @@ class VlanObserver:
         return results | {key: replied for key, replied in second_results if replied or key in expected}
 
 
-def _has_flows(snapshot: HostSnapshot, uplink: UplinkPlace) -> bool:
+def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:
     """Check that this host has applied the topology, so that its switch passes the replies to the daemon."""
     last_pass = snapshot.last_pass
     outcome = last_pass.outcomes.get(uplink.topology)

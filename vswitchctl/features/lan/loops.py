@@ -7,17 +7,20 @@ switch learns that behind an uplink, there is a loop. Without a sign nothing is 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
-from vswitchctl.features.lan.bpdus import BpduPort
-from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter
-from vswitchctl.features.port_security.duplicate_macs import Duplicate, duplicates
+from vswitchctl.diagnostics.health.fault_detectors import Detection, LastingFault
+from vswitchctl.diagnostics.telemetry.metric_families import UPLINK_LOOPS
+from vswitchctl.features.port_security.duplicate_macs import Duplicate, duplicate_events, duplicates
+from vswitchctl.features.port_security.duplicate_macs import findings as duplicate_findings
 from vswitchctl.model.document.derived_macs import probe_mac
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.events import EventKind, FieldValue, NewEvent
 from vswitchctl.time_scale import scaled
 
 PROBE_INTERVAL: Final = scaled(10.0)
@@ -83,32 +86,23 @@ def _place(view: MacView, intent: Intent) -> UplinkNetwork | None:
     return UplinkNetwork(view.topology, view.network, view.bridge, view.port, view.ofport)
 
 
-class Seen(NamedTuple):
-    """What switches have noted of faults outside. duplicates: those that no loop explains.
-
-    exhausted: routers that have no free port for new connections.
-    """
+class MacFaults(NamedTuple):
+    """The faults that the MAC tables show. `duplicates` has only the duplicates that no loop explains."""
 
     duplicates: tuple[Duplicate, ...]
     loops: tuple[OutsideLoop, ...]
     suspects: frozenset[UplinkNetwork]
-    bpdus: tuple[BpduPort, ...] = ()
-    exhausted: tuple[ExhaustedRouter, ...] = ()
 
 
-def seen(
-    learned: Sequence[MacView],
-    refused: Sequence[MacView],
-    intent: Intent,
-    host: str,
-    bpdus: tuple[BpduPort, ...] = (),
-) -> Seen:
-    """Tell loops from second machines."""
+def find_mac_faults(
+    learned: Sequence[MacView], refused: Sequence[MacView], intent: Intent, host: str
+) -> MacFaults:
+    """Distinguish loops from devices that use a duplicate MAC address."""
     found = tuple(duplicates((*learned, *refused), intent))
     looped = tuple(loops(learned, intent, host))
     places = {one.place for one in looped}
     left = tuple(one for one in found if _place(one.seen, intent) not in places)
-    return Seen(left, looped, suspects(found, intent), bpdus)
+    return MacFaults(left, looped, suspects(found, intent))
 
 
 def findings(found: Iterable[OutsideLoop]) -> Iterator[FindingView]:
@@ -118,3 +112,26 @@ def findings(found: Iterable[OutsideLoop]) -> Iterator[FindingView]:
             area="switch", check="loops", level="error", found=one.text, remedy=REMEDY,
             topology=one.place.topology, entity=f"nodes/{one.place.uplink}", source=one.source,
         )  # fmt: skip
+
+
+def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwork]], None]) -> Detection:
+    """Return the events and the results of `doctor`. `probe` sends a loop probe through each uplink."""
+    return Detection(
+        events=duplicate_events(faults.duplicates),
+        lasting_faults={("loop", *loop.place): _lasting_fault(loop) for loop in faults.loops},
+        findings=lambda others: (*duplicate_findings(faults.duplicates, others), *findings(faults.loops)),
+        suspects=faults.suspects,
+        probe=partial(probe, faults.suspects),
+    )
+
+
+def _lasting_fault(loop: OutsideLoop) -> LastingFault:
+    place, entity = loop.place, f"nodes/{loop.place.uplink}"
+    fields: dict[str, FieldValue] = {"network": place.network, "bridge": place.bridge}
+    end_text = f"network '{place.network}' no longer has a loop through the uplink '{entity}'"
+    return LastingFault(
+        start_event=NewEvent(EventKind.LOOP_FOUND, f"{loop.text}: {REMEDY}", place.topology, entity, fields),
+        end_event=NewEvent(EventKind.LOOP_ENDED, end_text, place.topology, entity, fields),
+        gauge=UPLINK_LOOPS.name,
+        labels=(place.topology, entity, place.network),
+    )

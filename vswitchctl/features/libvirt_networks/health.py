@@ -10,9 +10,12 @@ from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.causes import range_cause
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache
 from vswitchctl.errors import Conflict
+from vswitchctl.features.libvirt_networks.health_vm_names import NameObserver
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.views.health import Health, HealthView
@@ -24,18 +27,13 @@ MAX_NAMED_VMS: Final = 5
 _ANY_MAC: Final = "52:54:00:00:00:00"
 
 
-def range_cause(topology: str, network: str) -> str:
-    """Return the cause of all faults that follow from a full address range. It is the same on all hosts."""
-    return f"address-range:{topology}/{network}"
-
-
 class RangeObserver:
     """Derives the health of the address ranges from the topologies alone."""
 
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, _: list(judge_ranges(stored)))
 
-    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         return self._cache.items(snapshot)
 
 
@@ -98,3 +96,15 @@ def _full_range_reason(network: str, refused_vms: list[str]) -> str:
     others = f" and {len(refused_vms) - MAX_NAMED_VMS} more" if len(refused_vms) > MAX_NAMED_VMS else ""
     names = ", ".join(refused_vms[:MAX_NAMED_VMS]) + others
     return f"the address range of network {network} is full, so the VMs {names} have no address"
+
+
+def _create(_sources: HealthSources) -> FeatureHealth:
+    return FeatureHealth(
+        observers=(
+            Observer(("address-range",), RangeObserver().observe, order=110),
+            Observer(("vm-name",), NameObserver().observe, order=130),
+        )
+    )
+
+
+HOOKS = HealthHooks(_create)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member
@@ -24,7 +24,7 @@ class NameObserver:
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, host: list(judge_names(stored, host)))
 
-    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         return self._cache.items(snapshot)
 
 

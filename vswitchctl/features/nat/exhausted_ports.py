@@ -8,9 +8,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.model.document.nat import EXHAUSTED_RULE, MAX_POOL, pool_range
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.time_scale import scaled
 
@@ -104,3 +106,20 @@ def pooled(intent: Intent) -> Iterator[ExhaustedRouter]:
         for router, declared in stored.topology.routers.items():
             if declared.nat is not None:
                 yield ExhaustedRouter(name, router, declared.nat, stored.source(f"routers/{router}"))
+
+
+def report_exhaustion(routers: Iterable[ExhaustedRouter]) -> Detection:
+    """Return an event for each router. `doctor` gets the same faults from the health monitor."""
+    return Detection(events={("nat", router.topology, router.router): _event(router) for router in routers})
+
+
+def _event(router: ExhaustedRouter) -> NewEvent:
+    line = {"source": router.source} if router.source else {}
+    message = f"{router.text}{f' ({router.source})' if router.source else ''}: {router.remedy}"
+    return NewEvent(
+        EventKind.NAT_EXHAUSTED,
+        message,
+        router.topology,
+        f"routers/{router.router}",
+        {"nat": router.pool, **line},
+    )

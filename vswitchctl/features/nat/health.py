@@ -6,17 +6,21 @@ connections that are dropped, and only the userspace datapath counts them (`open
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from vswitchctl.diagnostics.health.observer import HealthSources, HostSnapshot
+from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
 from vswitchctl.errors import Unreachable
-from vswitchctl.features.nat.exhausted_ports import ExhaustedRouter, pooled
+from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRouter, pooled, report_exhaustion
 from vswitchctl.model.state.conntrack import ZoneCount
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.pipeline.tables import NAT_OUT_DONE
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 from vswitchctl.time_scale import scaled
 
@@ -105,8 +109,9 @@ class NatObserver:
     def __init__(self, sources: HealthSources) -> None:
         self._sources = sources
         self._judge = NatJudge()
+        self._exhausted_ports = ExhaustedPorts()
 
-    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         routers = list(pooled(snapshot.intent))
         topologies = {router.topology for router in routers}
         all_bridges = snapshot.last_pass.desired.ovs.bridges
@@ -116,7 +121,8 @@ class NatObserver:
         for name in bridges:
             if not self._sources.loop.at(name).openflow.connected(name):  # Reading would wait for a session.
                 raise Unreachable(f"bridge {name} has no OpenFlow session")
-        drop_ages = self._sources.switch_state.nat_drop_ages(snapshot.intent, bridges)
+        self._read_drops(snapshot.intent, bridges)
+        drop_ages = self._exhausted_ports.drop_ages()
         appctl = self._sources.appctl
         limits = [limits_of(datapath, appctl) for datapath in bridge_of_each(bridges)]
         # Open vSwitch counts a zone only if the zone has a limit. Without limits, there is only one tenant.
@@ -126,3 +132,24 @@ class NatObserver:
             zone = snapshot.intent[router.topology].zones.get(router.owner.entity)
             count = max((zones[zone] for zones in limits if zone in zones), default=total)
             yield self._judge.view(router, NatUsage(drop_ages.get(router.owner), *count), snapshot.host)
+
+    def detect_exhaustion(self) -> Detection:
+        """Report the routers that drop new connections. These regular reads also date the drops."""
+        names = self._sources.read_names()
+        return report_exhaustion(self._read_drops(names.intent, names.bridges))
+
+    def _read_drops(self, intent: Intent, bridges: Iterable[str]) -> tuple[ExhaustedRouter, ...]:
+        """Return the routers without a free port. Read the bridges only if a router has source NAT."""
+        names = sorted(bridges) if any(pooled(intent)) else ()
+        counts = [self._sources.loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}) for name in names]
+        return self._exhausted_ports(intent, counts)
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    nat = NatObserver(sources)
+    return FeatureHealth(
+        observers=(Observer(("nat",), nat.observe, order=80),), fault_detectors=(nat.detect_exhaustion,)
+    )
+
+
+HOOKS = HealthHooks(_create)

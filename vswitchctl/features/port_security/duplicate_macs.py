@@ -12,9 +12,11 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from typing import NamedTuple
 
+from vswitchctl.diagnostics.health.fault_detectors import FaultKey
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView
+from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.topology.graph.paths import wires
 
 CHECK = "doubled"
@@ -73,3 +75,21 @@ def findings(duplicates: Iterable[Duplicate], others: Iterable[FindingView]) -> 
                 topology=duplicate.seen.topology, entity=f"interfaces/{duplicate.end}",
                 source=duplicate.source,
             )  # fmt: skip
+
+
+def duplicate_events(duplicates: Iterable[Duplicate]) -> dict[FaultKey, NewEvent]:
+    """Return one event for each port on which a second device uses the MAC address of an interface."""
+    return {
+        ("mac", duplicate.seen.topology, duplicate.end, duplicate.seen.bridge, duplicate.seen.port): _event(
+            duplicate
+        )
+        for duplicate in duplicates
+    }
+
+
+def _event(duplicate: Duplicate) -> NewEvent:
+    entry = duplicate.seen
+    return NewEvent(
+        EventKind.MAC_DUPLICATE, f"{duplicate.text}: {REMEDY}", entry.topology, f"interfaces/{duplicate.end}",
+        {"mac": entry.mac, "network": entry.network, "bridge": entry.bridge, "port": entry.device},
+    )  # fmt: skip

@@ -1,17 +1,27 @@
-"""API views of meters (rate limits) and QoS queues, with their counters. Pure."""
+"""Build the API views of QoS profiles, and of meters and queues with their counters."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Literal
 
+from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.inventory.nouns import declared_fields
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
+from vswitchctl.errors import ApplyError
 from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.queue import PortQueue
-from vswitchctl.model.views.connections import MeterView, QueueView
+from vswitchctl.model.views.connections import (
+    MeterView,
+    QueueView,
+)
+from vswitchctl.model.views.entities import QosView
 from vswitchctl.pipeline.meters import meter_parts, meter_text
+from vswitchctl.reconcile.handle import LoopHandle
 
 Direction = Literal["in", "out"]
 
@@ -23,6 +33,16 @@ KINDS: tuple[tuple[Direction, str], ...] = (
 
 NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)
 """Counters of a meter that was added between two replies of the switch."""
+
+
+def qos_views(stored: Stored) -> Iterator[QosView]:
+    """Every profile, in the order of the file."""
+    used: dict[str, list[str]] = defaultdict(list)
+    for end, interface in stored.topology.endpoints().items():
+        used[interface.qos or ""].append(end)
+    for name, profile in stored.topology.qos.items():
+        declared = declared_fields(stored, "qos", name, profile)
+        yield QosView(**declared, profile=profile, interfaces=tuple(used[name]))
 
 
 def meter_views(
@@ -98,3 +118,43 @@ def queue_views(
             )
         )  # fmt: skip
     return tuple(sorted(views, key=lambda v: (v.bridge, v.port, -1 if v.queue is None else v.queue)))
+
+
+class QosCounterService:
+    """Reads the meters and queues of the switches. Any thread may use the service."""
+
+    def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
+        self._flows = flows
+        self._loop = loop
+
+    def meters(self, bridge: str | None = None) -> tuple[MeterView, ...]:
+        """Meters of our bridges, or of one, with what they counted. Raises NotFound, Unreachable."""
+        names = self._flows.names()
+        return tuple(view for name in _bridges(names, bridge) for view in self._meters(names, name))
+
+    def _meters(self, names: HostNames, bridge: str) -> Iterator[MeterView]:
+        """None where the datapath has no meters."""
+        openflow = self._loop.at(bridge).openflow
+        with suppress(ApplyError):
+            read = openflow.read_meters(bridge)
+            counts = openflow.meter_counts(bridge)
+            yield from meter_views(names, bridge, {**read.owned, **read.foreign}, counts)
+
+    def queues(self, bridge: str | None = None) -> tuple[QueueView, ...]:
+        """QoS and queues of ports of our bridges, foreign ones too. Raises NotFound, Unreachable."""
+        names = self._flows.names()
+        bridges = _bridges(names, bridge)
+        queues = tuple(queue for name in bridges for queue in self._loop.at(name).ovs.queues([name]))
+        counts: dict[str, Mapping[tuple[int, int], QueueCount]] = {}
+        for name in {queue.port.bridge for queue in queues if queue.number is not None or queue.config}:
+            with suppress(ApplyError):  # the kernel counts no queues of this device
+                counts[name] = self._loop.at(name).openflow.queue_counts(name)
+        return queue_views(names, queues, counts)
+
+
+def _bridges(names: HostNames, bridge: str | None) -> tuple[str, ...]:
+    """Raises NotFound."""
+    if bridge is None:
+        return tuple(sorted(names.bridges))
+    names.bridge(bridge)
+    return (bridge,)

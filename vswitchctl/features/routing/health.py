@@ -8,7 +8,8 @@ from functools import partial
 from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.diagnostics.health.causes import host_causes, uplink_causes
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.routing.next_hop_prober import Address, address_of, probe_next_hops
@@ -20,7 +21,7 @@ from vswitchctl.model.views.health import Blockage, Health, HealthView, switch_c
 from vswitchctl.reconcile.handle import LoopHandle
 
 
-def observe_next_hops(loop: LoopHandle, snapshot: HostSnapshot) -> Iterator[HealthView]:
+def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
     """Probe the next hops of this host. The bridges learn the MACs of the next hops from the replies."""
 
     def openflow_of(bridge: str) -> OpenFlowDriver:
@@ -42,7 +43,7 @@ def _can_send(probe: NextHopProbe) -> bool:
 
 
 def judge_next_hops(
-    snapshot: HostSnapshot,
+    snapshot: HealthSnapshot,
     all_probes: Sequence[NextHopProbe],
     replied: Collection[Address],
     errors: Mapping[str, Unreachable],
@@ -132,3 +133,12 @@ def _explanations(topology: Topology, probes: Sequence[NextHopProbe], host: str)
             node, _ = split_end(source.owner.entity.removeprefix("interfaces/"))
             yield from host_causes(daemons(topology).get(node) or host)
     yield vlan_cause(topology.name, probes[0].network)
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    return FeatureHealth(
+        observers=(Observer(("next-hop",), partial(observe_next_hops, sources.loop), order=70),)
+    )
+
+
+HOOKS = HealthHooks(_create)

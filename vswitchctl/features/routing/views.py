@@ -1,32 +1,41 @@
-"""Build the API views of routes and of NAT. The module is pure."""
+"""Build the API views of routers and their routes."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Address
 from typing import Any
 
-from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
+from vswitchctl.diagnostics.inventory.nouns import StatusOf, declared_fields
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Router, Topology
-from vswitchctl.model.views.objects import NatView, RouteView
+from vswitchctl.model.views.entities import RouterView
+from vswitchctl.model.views.objects import RouteView
 from vswitchctl.topology.addresses.ranges import Span
-from vswitchctl.topology.queries.nat import Target, floating_target, forward_address, target
 from vswitchctl.topology.queries.routing import routed_subnets
+
+
+def router_views(stored: Stored, worst: StatusOf) -> Iterator[RouterView]:
+    """Every router, in the order of the file."""
+    topology = stored.topology
+    for name, router in topology.routers.items():
+        status, reason = worst((Owner(topology.name, f"routers/{name}"),))
+        networks = (topology.networks[network] for network in router.networks)
+        yield RouterView(
+            **declared_fields(stored, "routers", name, router), tenant=router.tenant,
+            networks=router.networks,
+            gateways=tuple(gateway for network in networks for gateway in network.gateway),
+            connects=router.connects, routes=router.routes, outside=router.outside or "",
+            nat=router.nat or "", floating=router.floating, forwards=router.forwards,
+            status=status, reason=reason,
+        )  # fmt: skip
 
 
 def route_views(stored: Stored) -> Iterator[RouteView]:
     """Yield the connected routes and then the static routes of every router."""
     for name, router in stored.topology.routers.items():
         for number, fields in enumerate(_routes(stored, name, router), 1):
-            yield RouteView(**_entry_fields(stored, name, number), **fields)
-
-
-def nat_views(stored: Stored) -> Iterator[NatView]:
-    """Yield the source NAT, the floating IPs and the port forwards of every router."""
-    for name, router in stored.topology.routers.items():
-        for number, fields in enumerate(_translations(stored, name, router), 1):
-            yield NatView(**_entry_fields(stored, name, number), outside=router.outside or "", **fields)
+            yield RouteView(**router_entry_fields(stored, name, number), **fields)
 
 
 def _next_hop_network(topology: Topology, router: Router, next_hop: str) -> str:
@@ -42,7 +51,8 @@ def _attached_networks(router: Router) -> tuple[str, ...]:
     return (*router.networks, router.outside) if router.outside else router.networks
 
 
-def _entry_fields(stored: Stored, router: str, number: int) -> dict[str, Any]:
+def router_entry_fields(stored: Stored, router: str, number: int) -> dict[str, Any]:
+    """Return the fields that identify a numbered entry of a router, such as a route."""
     return {
         "topology": stored.topology.name,
         "router": router,
@@ -68,36 +78,3 @@ def _routes(stored: Stored, name: str, router: Router) -> Iterator[dict[str, Any
             "source": stored.source(f"routers/{name}", number),
             "description": route.description,
         }
-
-
-def _translations(stored: Stored, name: str, router: Router) -> Iterator[dict[str, Any]]:
-    entity = f"routers/{name}"
-    if router.nat is not None:
-        source = stored.source(entity)
-        yield {"kind": "source", "address": router.nat, "networks": router.networks, "source": source}
-    for number, (address, text) in enumerate(router.floating.items(), 1):
-        yield {
-            "kind": "floating",
-            "address": address,
-            "source": stored.source(entity, FLOATING_RULE + number),
-            **_target_fields(text, floating_target(stored.topology, router, address)),
-        }
-    for number, forward in enumerate(router.forwards, 1):
-        outside_address = forward_address(router, forward)
-        for text in forward.to:
-            yield {
-                "kind": "forward",
-                "address": "" if outside_address is None else str(IPv4Address(outside_address)),
-                "protocol": forward.protocol,
-                "port": forward.port,
-                "source": stored.source(entity, FORWARD_RULE + number),
-                "description": forward.description,
-                **_target_fields(text, target(stored.topology, router, text)),
-            }
-
-
-def _target_fields(text: str, resolved: Target | None) -> dict[str, Any]:
-    if resolved is None:
-        return {"target": text, "state": "waiting"}
-    port = f":{resolved.port}" if resolved.port else ""
-    return {"target": text, "interface": resolved.end, "inside": f"{IPv4Address(resolved.address)}{port}"}

@@ -10,9 +10,9 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Final
 
-from vswitchctl.diagnostics.health.observer import HostSnapshot
-from vswitchctl.diagnostics.health.underlay.switch_state import read_switch
-from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, describe_place
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
+from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
+from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, describe_place, read_switch
 from vswitchctl.drivers.echo import echoes
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.tunnels.diagnosis import (
@@ -87,7 +87,7 @@ class TunnelObserver:
     def __init__(self, loop: LoopHandle, layouts: Layouts) -> None:
         self._loop, self._layouts = loop, layouts
 
-    def observe(self, snapshot: HostSnapshot) -> Iterator[HealthView]:
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         groups, began = self._groups(snapshot), time.monotonic()
         sizes: dict[str, int] = {}
         for group in groups:
@@ -102,7 +102,7 @@ class TunnelObserver:
         self._check_own_ends(snapshot, [group for group in suspects if group.place == snapshot.host])
         return judge_tunnels(snapshot.host, groups, replies)
 
-    def _groups(self, snapshot: HostSnapshot) -> list[TunnelGroup]:
+    def _groups(self, snapshot: HealthSnapshot) -> list[TunnelGroup]:
         desired = snapshot.last_pass.desired
         layouts = {stored.topology.name: (stored, layout) for stored, layout in self._layouts.of(snapshot)}
         groups: dict[tuple[str, str, str], TunnelGroup] = {}
@@ -124,7 +124,7 @@ class TunnelObserver:
                 switches[group.place] = read_switch(self._loop, group.stored, group.place)
             group.read_bfd(switches[group.place], self._loop.snapshot().failed_ports)
 
-    def _check_own_ends(self, snapshot: HostSnapshot, groups: Sequence[TunnelGroup]) -> None:
+    def _check_own_ends(self, snapshot: HealthSnapshot, groups: Sequence[TunnelGroup]) -> None:
         devices = self._loop.netlink.read().addressed if groups else {}
         bridges = snapshot.last_pass.desired.ovs.bridges
         results: dict[tuple[str, bool], tuple[str, Diagnosis | None]] = {}
@@ -240,3 +240,11 @@ def _uplink_causes(group: TunnelGroup, place: str) -> tuple[str, ...]:
         for uplink in group.layout.uplinks.values()
         if uplink.place == place and (uplink.node.shared_with_host or underlay in uplink.node.interfaces)
     )
+
+
+def _create(sources: HealthSources) -> FeatureHealth:
+    tunnels = TunnelObserver(sources.loop, sources.layouts)
+    return FeatureHealth(observers=(Observer(("tunnel",), tunnels.observe, order=50),))
+
+
+HOOKS = HealthHooks(_create)

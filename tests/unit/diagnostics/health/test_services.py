@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from os_ken.lib.packet import arp, icmpv6, ipv6, packet, vlan
 
+from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.diagnostics.health.libvirt import needs_libvirt
 from vswitchctl.diagnostics.health.vm_expectations import expected_interfaces
 from vswitchctl.diagnostics.health.vm_history import VmHistory
@@ -15,7 +16,7 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_nic,
 )
 from vswitchctl.drivers.vm_probe import frames
-from vswitchctl.features.libvirt_networks.health import judge_ranges, range_cause
+from vswitchctl.features.libvirt_networks.health import judge_ranges
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member

@@ -11,7 +11,8 @@ from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.diagnostics.health.underlay_layout import layout_of
 from vswitchctl.errors import Unreachable
-from vswitchctl.features.lan.health import judge_bond, judge_uplink
+from vswitchctl.features.bonds.health import judge_bond
+from vswitchctl.features.lan.health import judge_uplink
 from vswitchctl.features.lan.health_vlans import MAX_PEERS, judge_vlans, select_paths
 from vswitchctl.features.lan.peer_readiness import peer_state
 from vswitchctl.features.tunnels.health import TunnelGroup, judge_tunnels

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.support.samples.acl_lan import lan
-from vswitchctl.diagnostics.inventory.ports import acl_views, rule_words
+from vswitchctl.features.acl.views import acl_views, rule_words
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from tests.support.samples.learned_macs import INTENT, MAC, seen
-from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.features.lan.loops import PROBE_INTERVAL, findings, probe_mac
-from vswitchctl.features.lan.loops import seen as seen_faults
+from vswitchctl.features.lan.loops import (
+    PROBE_INTERVAL,
+    find_mac_faults,
+    findings,
+    probe_mac,
+    report_mac_faults,
+)
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.events import EventKind
 
@@ -26,20 +32,22 @@ def test_a_probe_that_comes_back_is_a_loop_and_else_there_is_a_second_machine() 
         ([learned(), learned(probe_mac("t", "hv2"))], 0, 1),  # of another host on this LAN
         ([learned(), learned(probe_mac("t", "hv1"), age=3 * PROBE_INTERVAL)], 0, 1),  # it is gone
     ):
-        found = seen_faults(views, (), INTENT, "hv1")
+        found = find_mac_faults(views, (), INTENT, "hv1")
         assert (len(found.loops), len(found.duplicates)) == (loops, machines)
-    (said,) = findings(seen_faults([PROBE], (), INTENT, "hv1").loops)
+    (said,) = findings(find_mac_faults([PROBE], (), INTENT, "hv1").loops)
     assert (said.level, said.entity) == ("error", "nodes/wan")
 
 
 def test_nothing_is_sent_without_a_sign_and_a_loop_is_told_once() -> None:
     journal, instruments, sent = Journal(), Instruments(), list[int]()
     looks = iter([[], [learned()], [learned(), PROBE], [learned(), PROBE], [learned(), PROBE], []])
-    events = DuplicateEvents(
-        lambda: seen_faults(next(looks), (), INTENT, "hv1"), lambda places: sent.append(len(places)),
-        journal, instruments,
-    )  # fmt: skip
-    waits = [events._look() for _ in range(6)]
+
+    def detect() -> Detection:
+        faults = find_mac_faults(next(looks), (), INTENT, "hv1")
+        return report_mac_faults(faults, lambda places: sent.append(len(places)))
+
+    events = FaultEvents([detect], journal, instruments)
+    waits = [events.poll() for _ in range(6)]
     assert sent == [1, 1], "one for each look that finds a sign"
     assert waits[1] < waits[0]
     assert journal.counts() == {EventKind.LOOP_FOUND: 1, EventKind.LOOP_ENDED: 1}

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated
-from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.features.lan.loops import Seen
-from vswitchctl.features.nat.exhausted_ports import LASTING, ExhaustedPorts
+from vswitchctl.features.nat.exhausted_ports import (
+    LASTING,
+    ExhaustedPorts,
+    ExhaustedRouter,
+    report_exhaustion,
+)
 from vswitchctl.features.nat.metrics import by_router
 from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state.counters import BridgeCounts
@@ -40,21 +45,21 @@ def test_exhausted_ports_are_an_event_when_they_begin() -> None:
     clock = [0.0]
     ports, journal = ExhaustedPorts(lambda: clock[0]), Journal()
     dropped = iter([7, 7, 9, 12, 12, 12])  # 7 of them before this daemon started
-    seen: list[Seen] = []
+    seen: list[tuple[ExhaustedRouter, ...]] = []
 
-    def look() -> Seen:
+    def detect() -> Detection:
         counts = [{cookie(EDGE, EXHAUSTED_RULE): (next(dropped), 0)}]
-        seen.append(Seen((), (), frozenset(), exhausted=ports(INTENT, counts)))
-        return seen[-1]
+        seen.append(ports(INTENT, counts))
+        return report_exhaustion(seen[-1])
 
-    events = DuplicateEvents(look, lambda _: None, journal, Instruments())
+    events = FaultEvents([detect], journal, Instruments())
     for _ in range(6):
-        events._look()
+        events.poll()
         clock[0] += LASTING / 2
-    assert [len(one.exhausted) for one in seen] == [0, 0, 1, 1, 1, 0]
+    assert [len(routers) for routers in seen] == [0, 0, 1, 1, 1, 0]
     (event,) = journal.after(0).events
     assert (event.kind, event.entity) == (EventKind.NAT_EXHAUSTED, "routers/edge")
-    (router,) = seen[3].exhausted
+    (router,) = seen[3]
     assert router.text in event.message and router.remedy in event.message
     _, _, remedy = router.remedy.partition("nat: ")
     pool = remedy.partition("'")[0]

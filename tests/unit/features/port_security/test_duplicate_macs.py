@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from tests.support.samples.learned_macs import INTENT, MAC, seen
-from vswitchctl.diagnostics.telemetry.duplicate_events import DuplicateEvents
+from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.features.lan.loops import seen as seen_faults
+from vswitchctl.features.lan.loops import find_mac_faults, report_mac_faults
 from vswitchctl.features.port_security.duplicate_macs import duplicates, findings
 from vswitchctl.model.views.events import EventKind
 
@@ -38,9 +39,11 @@ def test_one_that_comes_and_goes_is_one_event() -> None:
     journal = Journal()
     wan, other = seen("learned", "br-a", "wan"), seen("refused", "br-b", "b:i")
     looks = iter([[wan], [other], [wan], [], [wan, other]])
-    events = DuplicateEvents(
-        lambda: seen_faults(next(looks), (), INTENT, "hv1"), lambda places: None, journal, Instruments()
-    )
+
+    def detect() -> Detection:
+        return report_mac_faults(find_mac_faults(next(looks), (), INTENT, "hv1"), lambda _: None)
+
+    events = FaultEvents([detect], journal, Instruments())
     for _ in range(5):
-        events._look()
+        events.poll()
     assert journal.counts() == {EventKind.MAC_DUPLICATE: 2}

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.paths import TOPOLOGIES
 from tests.support.samples.nat_pool import POOL
-from vswitchctl.diagnostics.health.observer import HostSnapshot
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.errors import Unreachable
@@ -38,7 +38,7 @@ DEAD_UPLINK = HealthView(
 def next_hop_view(host, *, replies, errors=None):
     owner, uplink = Owner("site", "routers/edge"), f"rack-br-{host}"
     probe = NextHopProbe(f"br-{host}", owner, "web", 1, 4, 0x0A0100FE, (0x0A010001, 1), uplink, ofport=1)
-    snapshot = HostSnapshot(host, {"site": Stored(SITE, 1, {})}, Pass())
+    snapshot = HealthSnapshot(host, {"site": Stored(SITE, 1, {})}, Pass())
     (view,) = judge_next_hops(snapshot, [probe], {address_of(probe)} if replies else set(), errors or {})
     return view
 

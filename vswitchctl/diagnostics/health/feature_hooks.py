@@ -1,0 +1,52 @@
+"""The hooks with which a feature's `health.py` observes whether the feature works."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.health.fault_detectors import FaultDetector
+from vswitchctl.diagnostics.health.observer import Observer
+from vswitchctl.diagnostics.health.underlay_layout import Layouts
+from vswitchctl.diagnostics.health.uplinks import UplinkJudge
+from vswitchctl.diagnostics.inventory.mac_table import MacTableService
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.feature import Hooks
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.settings import Settings
+
+
+@dataclass(frozen=True, slots=True)
+class HealthSources:
+    """The drivers and services from which observers and fault detectors read."""
+
+    settings: Callable[[], Settings]
+    loop: LoopHandle
+    appctl: Unixctl
+    peers: Peers | None
+    read_intent: Callable[[], Intent]
+    read_names: Callable[[], HostNames]
+    mac_table: MacTableService
+    layouts: Layouts = field(default_factory=Layouts)
+
+
+@dataclass(frozen=True, slots=True)
+class FeatureHealth:
+    """The health checks of one feature in one daemon. The checks may share state."""
+
+    observers: tuple[Observer, ...] = ()
+    uplink_judges: tuple[UplinkJudge, ...] = ()
+    fault_detectors: tuple[FaultDetector, ...] = ()
+
+
+@dataclass(frozen=True)
+class HealthHooks(Hooks):
+    """The daemon calls `create` once when it starts. The function must not do any I/O."""
+
+    module: ClassVar[str] = "health"
+
+    create: Callable[[HealthSources], FeatureHealth]

@@ -1,0 +1,81 @@
+"""Observe the devices of each uplink. The feature that implements the uplink judges their states."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.underlay_layout import Layouts, UplinkPlace, read_switch
+from vswitchctl.drivers.netlink.link_state import read_link_states
+from vswitchctl.errors import InternalError
+from vswitchctl.model.document.placement import is_switch
+from vswitchctl.model.state.link_state import LinkState
+from vswitchctl.model.state.resources import ObservedOvs
+from vswitchctl.model.views.health import Blockage, Health, HealthView
+from vswitchctl.reconcile.handle import LoopHandle
+
+UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], HealthView | None]
+"""Return the health of an uplink from the states of its devices and of its switch.
+
+A judge returns None for a kind of uplink that another feature implements."""
+
+
+class UplinkObserver:
+    """Observes the uplinks of this host and of the remote switches that it manages."""
+
+    def __init__(self, loop: LoopHandle, layouts: Layouts, judges: Sequence[UplinkJudge]) -> None:
+        self._loop, self._layouts, self._judges = loop, layouts, judges
+
+    def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
+        for stored, layout in self._layouts.of(snapshot):
+            for uplink in layout.uplinks.values():
+                # The sync status reports an uplink that has no port yet.
+                if uplink.host == snapshot.host and uplink.port in snapshot.last_pass.desired.ovs.ports:
+                    ovs = read_switch(self._loop, stored, uplink.place)
+                    yield self._view(uplink, ovs).model_copy(update={"source": uplink.source(stored)})
+
+    def _view(self, uplink: UplinkPlace, ovs: ObservedOvs | None) -> HealthView:
+        if not is_switch(uplink.place):
+            states = read_link_states(uplink.node.interfaces)
+        elif ovs is not None and uplink.device_port in ovs.owned.ports:
+            states = _remote_states(uplink, ovs)
+        else:
+            reason = (
+                f"the state of uplink {uplink.name} is unknown, because vswitchctl could not read the "
+                f"uplink's port from switch {uplink.place}"
+            )
+            return uplink_view(uplink)(health=Health.UNCHECKED, reason=reason)
+        for judge in self._judges:
+            if (view := judge(uplink, states, ovs)) is not None:
+                return view
+        raise InternalError(f"no feature reports the health of uplink {uplink.name}")
+
+
+def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState]:
+    """Return the states as the database of a remote switch has them. A disabled device has no link there."""
+    bond = ovs.bonds.get(uplink.device_port)
+    if bond is not None:
+        return {member.name: LinkState.UP if member.up else LinkState.NO_CARRIER for member in bond.members}
+    state = {None: LinkState.UP, True: LinkState.NO_CARRIER, False: LinkState.MISSING}
+    return dict.fromkeys(uplink.node.interfaces, state[ovs.down.get(uplink.device_port)])
+
+
+def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
+    """Return a constructor of health views in which the fields that identify the uplink are set."""
+    return partial(
+        HealthView,
+        topology=uplink.topology,
+        entity=uplink.entity,
+        kind="bond" if uplink.node.bonded else "uplink",
+        name="+".join(uplink.node.interfaces),
+        ports=tuple(dict.fromkeys((uplink.device_port.name, uplink.port.name))),
+        networks=tuple(dict.fromkeys(filter(None, (uplink.node.network, *uplink.node.trunk)))),
+        cause=uplink.cause,
+    )
+
+
+def uplink_blocks(uplink: UplinkPlace) -> tuple[Blockage, ...]:
+    """Return the packets that are lost if the uplink is down."""
+    ports = dict.fromkeys((uplink.port, uplink.device_port))
+    return tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports)

@@ -1,0 +1,78 @@
+"""Poll the fault detectors of the features, and record each fault once as an event."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Hashable, Mapping, Sequence
+
+from vswitchctl.diagnostics.health.fault_detectors import FaultDetector, FaultKey, LastingFault
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.errors import RetryableError
+from vswitchctl.model.views.events import NewEvent
+from vswitchctl.reconcile.passes import Watcher
+from vswitchctl.time_scale import scaled
+from vswitchctl.worker import Worker
+
+LOG = logging.getLogger(__name__)
+
+POLL_INTERVAL = scaled(10.0)
+"""The detectors run at this interval. The tables that they read are bounded and mostly empty."""
+RECURRENCE_TIMEOUT = 600.0
+"""A fault gets a new event only after this many seconds of absence. For example, two clones of a VM keep
+replacing each other in a MAC table."""
+PROBE_TIMEOUT = scaled(1.0)
+"""The detectors run again this many seconds after a probe was sent."""
+
+
+class FaultEvents(Worker, Watcher):
+    """The background worker that turns detections into events."""
+
+    def __init__(
+        self, detectors: Sequence[FaultDetector], journal: Journal, instruments: Instruments
+    ) -> None:
+        super().__init__("fault detection", self.poll)
+        self._detectors = detectors
+        self._journal = journal
+        self._instruments = instruments
+        self._last_seen: dict[FaultKey, float] = {}
+        self._probed = frozenset[Hashable]()
+        self._lasting_faults: Mapping[FaultKey, LastingFault] = {}
+
+    def poll(self) -> float:
+        """Run all detectors once, and return the number of seconds until the next run."""
+        try:
+            detections = [detect() for detect in self._detectors]
+        except RetryableError as error:  # Another event reports a switch that does not reply.
+            LOG.debug("cannot check the switches for faults: %s", error)
+            return POLL_INTERVAL
+        if unprobed := [detection for detection in detections if detection.suspects - self._probed]:
+            for detection in unprobed:
+                self._probed |= detection.suspects
+                detection.probe()
+            return PROBE_TIMEOUT
+        self._probed = frozenset()
+        self._record_lasting_faults(
+            {key: fault for detection in detections for key, fault in detection.lasting_faults.items()}
+        )
+        self._record_new_events(
+            {key: event for detection in detections for key, event in detection.events.items()}
+        )
+        return POLL_INTERVAL
+
+    def _record_new_events(self, events: Mapping[FaultKey, NewEvent]) -> None:
+        now = time.monotonic()
+        self._journal.record_all(event for key, event in events.items() if key not in self._last_seen)
+        recent = {key: seen for key, seen in self._last_seen.items() if now - seen < RECURRENCE_TIMEOUT}
+        self._last_seen = recent | dict.fromkeys(events, now)
+
+    def _record_lasting_faults(self, faults: Mapping[FaultKey, LastingFault]) -> None:
+        previous = self._lasting_faults
+        for key in sorted(faults.keys() - previous.keys()):
+            self._instruments.set_fault_gauge(faults[key].gauge, faults[key].labels, is_present=True)
+            self._journal.record(faults[key].start_event)
+        for key in sorted(previous.keys() - faults.keys()):
+            self._instruments.set_fault_gauge(previous[key].gauge, previous[key].labels, is_present=False)
+            self._journal.record(previous[key].end_event)
+        self._lasting_faults = faults

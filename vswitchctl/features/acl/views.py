@@ -1,0 +1,111 @@
+"""Build the API views of ACLs, of groups, and of ACL rules with their hit counts."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+
+from vswitchctl.diagnostics.inventory.declared import find
+from vswitchctl.diagnostics.inventory.nouns import declared_fields
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.topology import (
+    Topology,
+)
+from vswitchctl.model.views.acls import AclRuleView
+from vswitchctl.model.views.entities import GroupView
+from vswitchctl.model.views.objects import AclView
+from vswitchctl.pipeline.cookies import rules_of
+from vswitchctl.pipeline.tables import RULE_TABLES
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.vm_references import tenant_of
+
+Counts = Mapping[int, tuple[int, int]]
+"""Cookie -> packets and bytes."""
+
+
+def acl_summary_views(stored: Stored) -> Iterator[AclView]:
+    """Yield every ACL, without its rules."""
+    for name, rules in stored.topology.acls.items():
+        entity = f"acls/{name}"
+        yield AclView(
+            topology=stored.topology.name,
+            name=name,
+            entity=entity,
+            source=stored.source(entity),
+            rules=len(rules),
+        )
+
+
+def group_views(stored: Stored) -> Iterator[GroupView]:
+    """Every group, in the order of the file."""
+    topology = stored.topology
+    naming: dict[str, dict[str, None]] = defaultdict(dict)
+    for acl, rules in topology.acls.items():
+        for rule in rules:
+            naming[rule.peer.group or ""][acl] = None
+    for name, group in topology.groups.items():
+        yield GroupView(
+            **declared_fields(stored, "groups", name, group), tenant=_tenant(topology, group.members),
+            members=group.members, addresses=group.addresses, acls=tuple(naming[name]),
+        )  # fmt: skip
+
+
+def _tenant(topology: Topology, members: Iterable[str]) -> str:
+    """Return the tenant of most members. In a valid topology, all members have the same tenant."""
+    tenants = Counter(filter(None, (tenant_of(topology, member) for member in members)))
+    return tenants.most_common(1)[0][0] if tenants else ""
+
+
+def rule_words(rule: Rule) -> str:
+    """What a rule matches: 'tcp 80, 443 from group clients'."""
+    words = [str(rule.protocol)]
+    if rule.ports:
+        words.append(", ".join(map(str, rule.ports)))
+    if rule.icmp_type is not None:
+        words.append(f"type {rule.icmp_type}")
+    for kind, name in rule.peer.named.items():
+        words += ["from" if rule.direction == "in" else "to", *(() if kind == "cidr" else (kind,)), name]
+    if not rule.stateful:
+        words.append("stateless")
+    return " ".join(words)
+
+
+def acl_views(stored: Stored, counts: Counts) -> Iterator[AclRuleView]:
+    """Every rule of a topology, in the order of the file."""
+    for acl, number, rule, mark in rules_of(stored.topology, stored.places):
+        packets, octets = counts.get(mark, (0, 0))
+        yield AclRuleView(
+            topology=stored.topology.name, acl=acl, number=number, direction=rule.direction,
+            action=rule.action, words=rule_words(rule), description=rule.description,
+            packets=packets, bytes=octets, source=stored.source(f"acls/{acl}", number),
+        )  # fmt: skip
+
+
+class AclCounterService:
+    """Reads the hit counts of ACL rules from the switches. Any thread may use the service."""
+
+    def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
+        self._read_intent = read_intent
+        self._loop = loop
+
+    def rules(self, topology: str | None = None) -> tuple[AclRuleView, ...]:
+        """Every rule of every topology, or of one, with its counters. Raises NotFound, Unreachable."""
+        intent = self._read_intent()
+        names = sorted(intent) if topology is None else [find(intent, topology).topology.name]
+        selected = [intent[name] for name in names]
+        counts = self._counts({stored.topology.name for stored in selected if stored.topology.acls})
+        return tuple(view for stored in selected for view in acl_views(stored, counts))
+
+    def _counts(self, topologies: Collection[str]) -> dict[int, tuple[int, int]]:
+        """(packets, bytes) by cookie in the tables of rules, on the bridges of these topologies."""
+        packets, octets = Counter[int](), Counter[int]()
+        last = self._loop.snapshot().last_pass
+        for bridge, spec in sorted(last.desired.ovs.bridges.items()):
+            if spec.owner.topology in topologies:
+                for cookie, (rule_counts, size) in (
+                    self._loop.at(bridge).openflow.counts(bridge, RULE_TABLES).items()
+                ):
+                    packets[cookie] += rule_counts
+                    octets[cookie] += size
+        return {cookie: (packets[cookie], octets[cookie]) for cookie in packets}
