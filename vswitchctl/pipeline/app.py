@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
 from importlib.metadata import entry_points
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
@@ -10,7 +11,7 @@ from vswitchctl.errors import InternalError
 from vswitchctl.model.flow import Entry
 from vswitchctl.model.meter import Meter
 from vswitchctl.model.switch import Switch
-from vswitchctl.pipeline.tables import Table
+from vswitchctl.pipeline.tables import BY_ID, Table
 
 __all__ = ["APP_GROUP", "App", "MeterApp", "Part", "PartedApp", "Parts", "ReadingApp", "load_apps", "single"]
 
@@ -87,11 +88,14 @@ class PartedApp(ReadingApp, Protocol):
 def load_apps() -> tuple[App, ...]:
     """Load every app of the entry-point group `vswitchctl.apps`, built-in ones included, by name.
 
-    Raises InternalError where none is found (the package is not installed) or a table has two owners.
+    An entry point refers to an app or to a list of apps. Raises InternalError if no app is installed, or if
+    the tables of two apps conflict.
     """
-    apps: tuple[App, ...] = tuple(
-        entry.load() for entry in sorted(entry_points(group=APP_GROUP), key=lambda entry: entry.name)
-    )
+    apps: list[App] = []
+    for entry in entry_points(group=APP_GROUP):
+        registered = entry.load()
+        apps += registered if isinstance(registered, list) else [registered]
+    apps.sort(key=lambda app: app.name)
     if not apps:
         raise InternalError(
             "no OpenFlow pipeline app is registered as a Python entry point",
@@ -105,4 +109,41 @@ def load_apps() -> tuple[App, ...]:
                 raise InternalError(
                     f"table '{table.name}' belongs to both app '{other}' and app '{app.name}'"
                 )
-    return apps
+    collect_tables(apps)
+    return tuple(apps)
+
+
+def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
+    """Return the tables of the pipeline by number. Raises InternalError if two tables have the same name.
+
+    The tables of an app belong to the pipeline if the app inserts at least one of them into a stage.
+    """
+    tables = dict(BY_ID)
+    for app in apps:
+        if any(table.stage for table in app.tables):
+            for table in app.tables:
+                for other in tables.values():
+                    if other != table and (other.name == table.name or other.id == table.id):
+                        raise InternalError(
+                            f"app '{app.name}' cannot add table {table.id} '{table.name}', because table "
+                            f"{other.id} '{other.name}' has the same name or number"
+                        )
+                tables[table.id] = table
+    return dict(sorted(tables.items()))
+
+
+@cache
+def installed_tables() -> Mapping[int, Table]:
+    """Return the built-in tables and the tables that the installed apps insert, by number."""
+    return collect_tables(load_apps())
+
+
+def find_table(table_id: int) -> Table | None:
+    """Return the table with this number. The apps are loaded only if the table is not built in."""
+    return BY_ID.get(table_id) or installed_tables().get(table_id)
+
+
+def is_learned_table(table_id: int) -> bool:
+    """Check whether the switch adds the flows of this table itself."""
+    table = find_table(table_id)
+    return table is not None and table.learned

@@ -11,10 +11,10 @@ from struct import error as StructError
 
 from vswitchctl.model import flow as parts
 from vswitchctl.model.flow import Flow
+from vswitchctl.pipeline.app import find_table
 from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.field_text import value_text
 from vswitchctl.pipeline.fields import BY_HEADER, HAS_MASK
-from vswitchctl.pipeline.tables import BY_ID
 
 _APPLY_ACTIONS, _GOTO_TABLE, _METER = 4, 1, 6
 
@@ -41,7 +41,7 @@ def describe(flow: Flow) -> DecodedFlow:
     """Any flow, ours or not, as text."""
     key, value = flow
     number = key[0] if key else 0
-    table = BY_ID.get(number)
+    table = find_table(number)
     return DecodedFlow(
         table_name=str(number) if table is None else table.name,
         priority=parts.priority(key),

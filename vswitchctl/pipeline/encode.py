@@ -18,7 +18,8 @@ from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.layout import Layout, Number, Part, Term, Var, joined, number
 from vswitchctl.pipeline.packer import packer
 from vswitchctl.pipeline.registers import Bits
-from vswitchctl.pipeline.tables import Table
+from vswitchctl.pipeline.stages import STAGE_AHEAD
+from vswitchctl.pipeline.tables import BY_ID, NEXT, Table
 
 __all__ = ["Match", "MatchValue", "Template", "TemplateSet", "Var", "flow"]
 
@@ -135,6 +136,17 @@ def _refuse_actions(table: Table, actions: Sequence[Action], goto: Table | None)
         )
 
 
+def _resolve_next(table: Table) -> Table:
+    """Return the built-in table that `goto=NEXT` leads to. `inserted_tables.py` may redirect the flow."""
+    stage = STAGE_AHEAD.get(table.id)
+    if stage is None:
+        raise InternalError(f"table '{table.name}' cannot use goto=NEXT, because no stage follows it")
+    entry = BY_ID[stage.entry_id]
+    if table.id not in stage.free_ids:
+        _refuse_actions(table, (), entry)
+    return entry
+
+
 def _metered(table: Table, meter: int | Var | None) -> list[Part]:
     """The meter instruction.
 
@@ -224,7 +236,11 @@ class Template(_Filled):
         flags: int = 0,
         meter: int | Var | None = None,
     ) -> None:
-        _refuse_actions(table, actions, goto)
+        if goto is NEXT:
+            _refuse_actions(table, actions, None)
+            goto = _resolve_next(table)
+        else:
+            _refuse_actions(table, actions, goto)
         head = joined([bytes([table.id]), *number(2, priority, limit=0xFFFF)])
         mark = Number(8, 0, (Term(_COOKIE),), ((_COOKIE, (1 << 64) - 1),))
         fixed = b"".join(value.to_bytes(2, "big") for value in (idle_timeout, hard_timeout, flags))

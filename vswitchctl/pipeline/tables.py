@@ -1,4 +1,4 @@
-"""The OpenFlow tables in order. Each declares what it may match and set, and where packets may go from it.
+"""The built-in tables in order. Each declares what it may match and set, and where packets may go from it.
 
 `matches` and `sets` hold names of fields and of register bits. `sets` also holds what a flow may do to the
 packet: 'output', and 'learn:<table>' for flows that the switch adds by itself. The encoder refuses the rest.
@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from vswitchctl.errors import InternalError
 from vswitchctl.pipeline.registers import GATEWAY_WORDS, NEXT_HOP_WORDS
+from vswitchctl.pipeline.stages import Stage
 
 __all__ = [
     "ACL_FROM",
@@ -45,6 +47,7 @@ __all__ = [
     "NAT_OUT_DONE",
     "ND_ANSWER",
     "NEIGHBOUR",
+    "NEXT",
     "NEXT_HOP",
     "NEXT_HOP_KNOWN",
     "NEXT_HOP_LEARNED",
@@ -72,7 +75,11 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """One table. next: names of the tables it may go or resubmit to. learned: the switch fills it itself."""
+    """An OpenFlow table.
+
+    `next` has the names of the tables that its flows may go to or resubmit to. If `learned` is True, the
+    switch adds the flows itself. An app sets `stage` to insert the table at the start of that stage.
+    """
 
     id: int
     name: str
@@ -81,6 +88,25 @@ class Table:
     next: frozenset[str] = frozenset()
     purpose: str = field(default="", compare=False)
     learned: bool = False
+    stage: Stage | None = None
+
+    def __post_init__(self) -> None:
+        if self.stage is None:
+            return
+        problem = f"cannot insert table '{self.name}' into stage {self.stage.name}"
+        if self.id not in self.stage.free_ids:
+            numbers = ", ".join(map(str, self.stage.free_ids))
+            raise InternalError(f"{problem}: its number is {self.id}, but must be one of {numbers}")
+        if self.learned:
+            raise InternalError(f"{problem}: learned flows cannot pass packets to the next table")
+
+
+NEXT = Table(-1, "next")
+"""With `goto=NEXT`, a flow passes the packet on without naming a table.
+
+From a built-in table, the packet continues with the next stage. From an inserted table, the packet continues
+with the remaining tables of the same stage.
+"""
 
 
 CLASSIFY = Table(

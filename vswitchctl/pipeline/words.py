@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.model.state.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED
+from vswitchctl.pipeline.app import find_table
 from vswitchctl.pipeline.fields import ETH_TYPE_ARP, ETH_TYPE_IPV4, ETH_TYPE_IPV6
 from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import Opcode
@@ -25,7 +26,7 @@ from vswitchctl.pipeline.registers import (
     TOO_LARGE,
     Bits,
 )
-from vswitchctl.pipeline.tables import BY_ID, PUNT
+from vswitchctl.pipeline.tables import PUNT
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +65,7 @@ _REGISTER = re.compile(r"(reg\d+|metadata|ct_mark|in_port_oxm)(?:\[(?:(\d+)(?:\.
 
 
 def table_word(number: int) -> str:
-    table = BY_ID.get(number)
+    table = find_table(number)
     return str(number) if table is None else table.name
 
 

@@ -1,0 +1,116 @@
+"""Connect the tables that apps insert into a stage to the rest of a bridge's pipeline.
+
+An app encodes its flows without knowing the other apps, so a flow that enters a stage leads to the stage's
+first built-in table. If an inserted table has flows on a bridge, the linker redirects the entering flows of
+that bridge to the inserted table. The flows of all other bridges do not change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from struct import unpack_from
+
+from vswitchctl.model.flow import FlowTable, FlowValue, PartedTable, table_id
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.pipeline.actions import NICIRA
+from vswitchctl.pipeline.app import App
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.encode import flow
+from vswitchctl.pipeline.kinds import HEAD
+from vswitchctl.pipeline.stages import STAGE_AHEAD
+from vswitchctl.pipeline.tables import NEXT, Table
+
+_GOTO_TABLE, _APPLY_ACTIONS, _EXPERIMENTER = 1, 4, 0xFFFF
+"""Two instruction types and an action type: OpenFlow 1.4.1 sections 7.2.4 and 7.2.5."""
+
+_RESUBMIT, _CT, _CLONE = (NICIRA, 14), (NICIRA, 35), (NICIRA, 42)
+_TABLE_OFFSETS = {_RESUBMIT: 12, _CT: 18}
+"""The offset of the table number in an action: lib/ofp-actions.c of Open vSwitch."""
+
+AppFlows = Mapping[Hashable, FlowTable]
+"""The flows of one app, by the name of their part."""
+
+
+class TableLinker:
+    """Links the flows of one bridge. A part that has not changed is not linked again."""
+
+    def __init__(self, apps: Sequence[App]) -> None:
+        inserted = {table: app.name for app in apps for table in app.tables if table.stage is not None}
+        self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
+        self._inputs: tuple[list[Table], Owner] | None = None
+        self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
+        """The flows of each app before and after the last linking."""
+
+    def link(self, flows: PartedTable, bridge: Owner) -> PartedTable:
+        """Return the flows of the bridge, changed so that packets pass the inserted tables."""
+        tables = [table for table, app in self._app_names.items() if _has_flows(flows.apps[app], table)]
+        if self._inputs != (tables, bridge):
+            self._inputs, self._previous = (tables, bridge), {}
+        if not tables:
+            return flows
+        return PartedTable(
+            {app: self._link_app(app, parts, tables, bridge) for app, parts in flows.apps.items()}
+        )
+
+    def _link_app(self, app: str, parts: AppFlows, tables: Sequence[Table], bridge: Owner) -> AppFlows:
+        old_parts, old_linked = self._previous.get(app, ({}, {}))
+        if parts is old_parts:
+            return old_linked
+        linked = {
+            name: old_linked[name] if part is old_parts.get(name) else _redirect_part(part, tables)
+            for name, part in parts.items()
+        }
+        for table in tables:
+            if self._app_names[table] == app:
+                # Packets that match no flow continue, unless the app has its own default flow.
+                key, value = flow(table, 0, {}, goto=NEXT, cookie=cookie(bridge))
+                if not any(key in part for part in parts.values()):
+                    linked["default flow", table] = _redirect_part({key: value}, tables)
+        self._previous[app] = parts, linked
+        return linked
+
+
+def _has_flows(parts: AppFlows, table: Table) -> bool:
+    return any(table_id(key) == table.id for part in parts.values() for key in part)
+
+
+def _redirect_part(part: FlowTable, tables: Sequence[Table]) -> FlowTable:
+    redirected = {key: _redirect_flow(table_id(key), value, tables) for key, value in part.items()}
+    return part if redirected == part else redirected
+
+
+def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) -> FlowValue:
+    """Replace each jump into a stage with a jump to the stage's first inserted table after the source."""
+    for offset in _find_jumps(value):
+        for table in tables:
+            if table.id > source_id and value[offset] == STAGE_AHEAD[table.id].entry_id:
+                value = value[:offset] + bytes([table.id]) + value[offset + 1 :]
+                break
+    return value
+
+
+def _find_jumps(value: FlowValue) -> Iterator[int]:
+    """Yield the offset of each table number that a flow sends packets to."""
+    for kind, start, end in _split(value, HEAD, len(value)):
+        if kind == _GOTO_TABLE:
+            yield start + 4
+        elif kind == _APPLY_ACTIONS:
+            yield from _find_action_jumps(value, start + 8, end)
+
+
+def _find_action_jumps(value: FlowValue, list_start: int, list_end: int) -> Iterator[int]:
+    for kind, start, end in _split(value, list_start, list_end):
+        if kind == _EXPERIMENTER:
+            extension = unpack_from(">IH", value, start + 4)
+            if extension == _CLONE:
+                yield from _find_action_jumps(value, start + 16, end)
+            elif extension in _TABLE_OFFSETS:
+                yield start + _TABLE_OFFSETS[extension]
+
+
+def _split(value: FlowValue, start: int, end: int) -> Iterator[tuple[int, int, int]]:
+    """Yield the type, the start and the end of each instruction or action in a list."""
+    while start < end:
+        kind, length = unpack_from(">HH", value, start)
+        yield kind, start, start + length
+        start += max(length, 8)

@@ -1,0 +1,34 @@
+"""The stages of the pipeline, into which an app can insert tables. PIPELINE.md shows an example."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum
+
+__all__ = ["Stage"]
+
+
+class Stage(Enum):
+    """A section of the pipeline. The stages follow table classify in this order.
+
+    `entry_id` is the number of the built-in table through which packets enter the stage. `free_ids` are the
+    numbers that inserted tables may have. Inserted tables run before the stage's built-in tables.
+    """
+
+    PORT_SECURITY = 10, range(8, 10)
+    ARP_ND = 20, range(14, 20)
+    OUTBOUND_QOS = 30, range(22, 30)
+    OUTBOUND_ACL = 40, range(33, 40)
+    ROUTING = 60, (56, 59)
+    SWITCHING = 80, (*range(71, 76), 78, 79)
+    INBOUND_ACL = 90, range(88, 90)
+    INBOUND_QOS = 110, range(106, 110)
+    OUTPUT = 120, range(112, 120)
+
+    def __init__(self, entry_id: int, free_ids: Iterable[int]) -> None:
+        self.entry_id = entry_id
+        self.free_ids = tuple(free_ids)
+
+
+STAGE_AHEAD = {table_id: stage for stage in reversed(Stage) for table_id in range(stage.entry_id)}
+"""Maps a table number to the first stage whose built-in tables are still ahead of a packet in that table."""
