@@ -1,1 +1,1 @@
-"""Features of the OpenFlow pipeline, a file for each: an app compiles its flows."""
+"""The flows of each network feature. A feature with several files has its entry point in `app.py`."""

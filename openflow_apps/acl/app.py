@@ -15,252 +15,24 @@ the first, which the rules decide about, no receiver can reassemble the packet.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import lru_cache
-from itertools import product
 
-from openflow_apps.acl.gateway_ping import judged, open_to_all, remembering
-from openflow_apps.acl.rules import (
-    ENDED,
-    EST,
-    ICMP_TYPES,
-    INV,
-    INVALID,
-    IPS,
-    KNOWN,
-    NEW,
-    OPEN,
-    REL,
-    REPLY,
-    RPL,
-    Side,
-    flows_of_rule,
-)
-from openflow_apps.acl.unfiltered import unfiltered
-from openflow_apps.conntrack import recovered_connections
-from openflow_apps.conntrack.transferred_connections import confirm, confirming, renewing
-from openflow_apps.icmp_arp_tcp_replies import reject
+from openflow_apps.acl.directions import FROM, TO
+from openflow_apps.acl.gateway_ping import judged
+from openflow_apps.conntrack.transferred_connections import renewing
 from vswitchctl.memo import Latest
-from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import SERVICE, AclRule, AclSet, PortAcl, Switch, SwitchPort
-from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import ct, load
+from vswitchctl.model.switch import AclRule, AclSet, Switch
 from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import cookie
-from vswitchctl.pipeline.encode import Match, Template, TemplateSet, Var, flow
-from vswitchctl.pipeline.fields import Field
-from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, tenant_punt
-from vswitchctl.pipeline.registers import (
-    ACL_SET,
-    DENIED,
-    FLOODED,
-    MESH,
-    NETWORK,
-    OUT_PORT,
-    REJECTED,
-    ZONE,
-    Bits,
-)
 from vswitchctl.pipeline.tables import (
     ACL_FROM,
-    ACL_SET_FROM,
-    ACL_SET_TO,
     ACL_TO,
-    COMMIT_FROM,
-    COMMIT_TO,
-    CT_FROM,
-    CT_TO,
-    GATEWAY,
-    QOS_TO,
     Table,
 )
-
-BACK, UNFILTERED, ALONE, TRACKED, UNTRACKABLE, DEFAULT = 130, 120, 110, 100, 90, 0
-"""Priorities of table ct: a flood's copy back to its sender; packets exempt from ACLs; ICMP outside
-connections; IP of a port with ACLs; its other frames; the default. Of acl_set: TRACKED for a port with ACLs;
-DEFAULT."""
-
-REVOKED_TOLD, STATELESS_TOLD, STATELESS_REJECT = 120, 111, 110
-REVOKED, REFUSED_TOLD, REFUSED, HELPED, ALLOWED = 100, 95, 90, 81, 80
-"""Priorities of table commit. TOLD: with a TCP reset or ICMP error to the sender."""
-
-HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
-"""Conntrack helpers (ALG): IP protocol -> port of FTP and TFTP servers. Conntrack reads there which second
-connection is negotiated, and calls it related: ovs-actions(7), 'alg'."""
-
-LATER = (2, 2)
-"""ip_frag: any fragment but the first, ovs-fields(7)."""
-
-MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
-"""Connection mark: 1 once a packet of its original direction was denied."""
-
-OPENER = Bits(f.CT_MARK, 1, 1, "ct_mark")
-"""Connection mark: 1 where the interface that the zone belongs to opened the connection. Tells a packet's
-direction where ct_state does not (`openflow_apps/conntrack/transferred_connections.py`)."""
-
-
-def _is(*flags: int) -> tuple[int, int]:
-    """A match on ct_state: all of the flags."""
-    return sum(flags), sum(flags)
-
-
-class Stage:
-    """The tables for one direction. peer: family (0: MAC) -> the field with the other side's address."""
-
-    def __init__(
-        self, tables: tuple[Table, Table, Table, Table, Table], port: Field | Bits, peer: dict[int, Field]
-    ) -> None:
-        self.ct, self.set, self.acl, self.commit, self.next = tables
-        self.side = Side(self.acl, self.commit, self.next, peer)
-        self.port = port
-        self.inbound = port is OUT_PORT
-        entering = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
-        tracked = [Template(self.ct, TRACKED, {port: Var("port"), f.ETH_TYPE: ip}, entering) for ip in IPS]
-        held = Template(self.set, TRACKED, {port: Var("port")}, [load(ACL_SET, Var("set"))], self.acl)
-        untrackable = Template(self.ct, UNTRACKABLE, {port: Var("port")})
-        # A flood has a copy for its ingress port, too, which conntrack would take for an incoming packet.
-        back = (
-            [Template(CT_TO, BACK, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})] if self.inbound else []
-        )
-        self.of_port = {False: (*tracked, held, *back), True: (*tracked, held, *back, untrackable)}
-        """By whether its rules cover the direction: what leads a port's packets through its zone to them."""
-        recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
-        self._around = [*self._unfiltered(), *self._alone(), *self._commits(), *recovered.templates()]
-        self._states = [
-            *self._decided(),
-            *recovered.unanswered(),
-            Template(self.acl, DEFAULT, {}, [load(DENIED, 1)], goto=self.commit),
-        ]
-        self._rejecting = list(self._rejects())
-        self._without = [Template(table, DEFAULT, {}, goto=self.next) for table in (self.ct, self.set)]
-
-    def _unfiltered(self) -> Iterator[Template]:
-        return (Template(self.ct, UNFILTERED, match, goto=self.next) for match in unfiltered(self.inbound))
-
-    def _alone(self) -> Iterator[Template]:
-        """Match ICMP types that conntrack calls invalid against the rules without it.
-
-        A copy of a flood that goes to conntrack starts with empty registers, but here with those of the copy
-        before.
-        """
-        anew = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
-        for protocol, kinds in UNFOLLOWED.items():
-            ip = f.ETH_TYPE_IPV4 if protocol == f.PROTO_ICMP else f.ETH_TYPE_IPV6
-            for kind in kinds:
-                match: Match = {f.ETH_TYPE: ip, f.IP_PROTO: protocol, ICMP_TYPES[protocol]: kind}
-                yield Template(self.ct, ALONE, match, anew, self.set)
-
-    def _decided(self) -> Iterator[Template]:
-        """Verdicts by connection state: for all but packets of a connection's original direction."""
-        yield Template(self.acl, INVALID, {f.CT_STATE: _is(INV)})
-        for answer in (RPL, REL):
-            yield Template(self.acl, ENDED, {f.CT_STATE: _is(answer), f.CT_MARK: (1, 1)})
-        yield Template(self.acl, REPLY, {f.CT_STATE: _is(EST, RPL)}, goto=self.next)
-        yield Template(self.acl, REPLY, {f.CT_STATE: _is(NEW, REL)}, goto=self.commit)
-        yield Template(self.acl, REPLY - 1, {f.CT_STATE: _is(REL)}, goto=self.next)
-        for ip in IPS:
-            later: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER}
-            ended: Match = {**later, f.CT_STATE: _is(EST), f.CT_MARK: (1, 1)}
-            yield Template(self.acl, ENDED, ended)
-            yield Template(self.acl, REPLY - 2, later, goto=self.commit)
-
-    def _commits(self) -> Iterator[Template]:
-        """Commit new connections; set or clear their mark where the rules' verdict has changed."""
-        established: Match = {f.CT_STATE: _is(EST), f.CT_MARK: (0, 1)}
-        ended: Match = {f.CT_STATE: _is(EST), f.CT_MARK: (1, 1)}
-        end, resume = ([load(MARK, value)] for value in (1, 0))
-        opened = [load(KNOWN, 1)] if self.inbound else [load(OPENER, 1), load(KNOWN, 1)]
-        noted = [] if self.inbound else [remembering()]
-        for ip in IPS:
-            family: Match = {f.ETH_TYPE: ip}
-            denied: Match = {**family, DENIED: 1, **established}
-            yield Template(self.commit, REVOKED, denied, [ct(ZONE, commit=True, execute=end)])
-            fresh: Match = {**family, f.CT_STATE: _is(NEW)}
-            begin = [ct(ZONE, commit=True, execute=opened), *noted]
-            yield Template(self.commit, ALLOWED, fresh, begin, goto=self.next)
-            for protocol, (port, server) in HELPERS.items():
-                helped = [ct(ZONE, commit=True, execute=opened, helper=server)]
-                match: Match = {**fresh, f.IP_PROTO: protocol, port: server}
-                yield Template(self.commit, HELPED, match, helped, goto=self.next)
-            again: Match = {**family, **ended}
-            reply_actions = [ct(ZONE, commit=True, execute=resume), *noted]
-            yield Template(self.commit, ALLOWED, again, reply_actions, goto=self.next)
-        yield Template(self.commit, REFUSED, {DENIED: 1})
-        yield Template(self.commit, DEFAULT, {}, goto=self.next)
-
-    def _rejects(self) -> Iterator[Template]:
-        """Action `reject`: drop, and answer unicast packets with a TCP reset or ICMP error.
-
-        Only the port that a packet is for may answer it, and among a flood's copies that port is unknown.
-        """
-        punted = tenant_punt(Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER, self.commit)
-        match: Match = {REJECTED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
-        if self.inbound:
-            match = {**match, FLOODED: 0}
-        for ip in IPS:
-            revoked: Match = {**match, DENIED: 1, f.ETH_TYPE: ip, f.CT_STATE: _is(EST), f.CT_MARK: (0, 1)}
-            end = ct(ZONE, commit=True, execute=[load(MARK, 1)])
-            yield Template(self.commit, REVOKED_TOLD, revoked, [end, *punted])
-        yield Template(self.commit, STATELESS_TOLD, {**match, DENIED: 0}, punted)
-        yield Template(self.commit, STATELESS_REJECT, {REJECTED: 1, DENIED: 0})
-        yield Template(self.commit, REFUSED_TOLD, {**match, DENIED: 1}, punted)
-
-    def around(self, mark: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
-        """Flows that a bridge needs once beside its rules: two as long as no port has ACLs."""
-        for template in (
-            *self._without,
-            *(self._around if tracked else ()),
-            *(self._rejecting if rejecting else ()),
-        ):
-            yield template(mark)
-
-    def states(self, mark: int) -> Iterator[Flow]:
-        """Verdicts by connection state, and the default deny."""
-        return (template(mark) for template in self._states)
-
-    def open(self, number: int, mark: int) -> Iterator[Flow]:
-        """Allow everything in a direction without rules, packets that conntrack calls invalid included."""
-        match: Match = {ACL_SET: number}
-        yield flow(self.acl, OPEN, match, goto=self.commit, cookie=mark)
-        untracked: Match = {ACL_SET: number, f.CT_STATE: _is(INV)}
-        yield flow(self.acl, INVALID + 1, untracked, goto=self.next, cookie=mark)
-        if self.inbound:
-            yield open_to_all(number, mark)
-
-    def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
-        """The flows of a rule of the set with this number."""
-        return flows_of_rule(self.side, rule, number)
-
-
-FROM = Stage(
-    (CT_FROM, ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY),
-    f.IN_PORT,
-    {4: f.IPV4_DST, 6: f.IPV6_DST, 0: f.ETH_DST},
-)
-TO = Stage(
-    (CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO),
-    OUT_PORT,
-    {4: f.IPV4_SRC, 6: f.IPV6_SRC, 0: f.ETH_SRC},
-)
-
-
-def to_sender(packet: PacketIn) -> Iterator[PacketOut]:
-    """Reject a packet on its ingress bridge: the answer leaves by the port it came from."""
-    reply = reject(packet.data)
-    if reply is not None:
-        registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.in_port}
-        yield continue_in(TO.next, reply, registers)
-
-
-def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
-    """Reject a packet before its receiver: the answer takes the path of the receiver's own packets."""
-    reply = reject(packet.data)
-    if reply is not None:
-        registers = {NETWORK: packet.register(NETWORK)}
-        yield continue_in(FROM.next, reply, registers, in_port=packet.register(OUT_PORT))
 
 
 def _of_rule(rule: AclRule, number: int) -> tuple[Entry, ...]:
@@ -276,9 +48,9 @@ def _latest(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, 
 
 def _open(number: int, owner: Owner, covers_in: bool, covers_out: bool) -> Iterator[Flow]:
     """Flows for the directions in which the set has no rules."""
-    for stage, covers in ((FROM, covers_out), (TO, covers_in)):
+    for direction, covers in ((FROM, covers_out), (TO, covers_in)):
         if not covers:
-            yield from stage.open(number, cookie(owner))
+            yield from direction.open(number, cookie(owner))
 
 
 def _parts(acl_set: AclSet) -> Iterator[Part]:
@@ -289,15 +61,9 @@ def _parts(acl_set: AclSet) -> Iterator[Part]:
         yield Part((number, rule.position), (rule, number), _of_rule)
 
 
-def _serviced(owner: Owner) -> Iterator[Flow]:
-    """Exempt what endpoints exchange with their network's DHCP and DNS service."""
-    for table, after in ((CT_FROM, GATEWAY), (CT_TO, QOS_TO)):
-        yield flow(table, UNFILTERED + 1, {MESH: SERVICE}, goto=after, cookie=cookie(owner))
-
-
 def _states(owner: Owner) -> Iterator[Flow]:
-    for stage in (FROM, TO):
-        yield from stage.states(cookie(owner))
+    for direction in (FROM, TO):
+        yield from direction.states(cookie(owner))
     yield from judged(cookie(owner))
 
 
@@ -323,60 +89,4 @@ class Acl:
             yield Part(("carried", port.zone), (port,), renewing)
 
 
-_OF_PORT = {
-    (covers_in, covers_out): TemplateSet(*FROM.of_port[covers_out], *TO.of_port[covers_in])
-    for covers_in, covers_out in product((False, True), (False, True))
-}
-
-
-def _of_port(ofport: int, acl: PortAcl) -> Iterator[Entry]:
-    return _OF_PORT[acl.coverage[:2]].of(cookie(acl.owner), ofport, acl.zone, acl.set)
-
-
-def _port_part(port: SwitchPort) -> Part:
-    return Part(port.ofport, (port.ofport, port.acl), _of_port)
-
-
-def _around(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) -> Iterator[Flow]:
-    for stage, rejecting in ((FROM, rejects_out), (TO, rejects_in)):
-        yield from stage.around(cookie(owner), tracked=tracked, rejecting=rejecting)
-
-
-@dataclass(frozen=True)
-class Conntrack:
-    """App: conntrack around the rules of ACLs. A port without ACLs costs no flow."""
-
-    name: str = "conntrack"
-    tables: tuple[Table, ...] = (CT_FROM, ACL_SET_FROM, COMMIT_FROM, CT_TO, ACL_SET_TO, COMMIT_TO)
-    reads: tuple[str, ...] = ("owner", "networks", "ports", "carried", "services")
-    answers: Mapping[int, Answer] = field(
-        default_factory=lambda: {
-            Opcode.REJECT_SENDER: to_sender,
-            Opcode.REJECT_RECEIVER: from_receiver,
-            Opcode.RENEWED: confirm,
-            Opcode.FORGOTTEN: recovered_connections.begin,
-            Opcode.ASKED: recovered_connections.ask,
-        }
-    )
-
-    def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Every flow of one bridge that sends packets through conntrack or commits connections."""
-        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
-
-    def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One for each port with ACLs, and one that they share."""
-        with_acls = [port for port in switch.ports if port.acl is not None]
-        if switch.networks:
-            coverages = {port.acl.coverage for port in with_acls if port.acl is not None}
-            rejects_in = any(coverage.rejects_in for coverage in coverages)
-            rejects_out = any(coverage.rejects_out for coverage in coverages)
-            yield Part("shared", (switch.owner, bool(with_acls), rejects_in, rejects_out), _around)
-        if switch.services and with_acls:
-            yield Part("services", (switch.owner,), _serviced)
-        yield Parts(with_acls, _port_part)
-        for port in switch.carried:
-            yield Part(("carried", port.zone), (port,), confirming)
-
-
 APP = Acl()
-CONNTRACK = Conntrack()

@@ -16,7 +16,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct_clear, load, move
 from vswitchctl.pipeline.encode import Match, Template, flow
 from vswitchctl.pipeline.registers import ACL_SET, REMEMBERED, Bits
-from vswitchctl.pipeline.tables import ACL_TO, QOS_TO
+from vswitchctl.pipeline.tables import ACL_TO, NEXT
 
 UNTRACKED = (0, 0x20)
 """ct_state -trk, ovs-fields(7)."""
@@ -40,7 +40,7 @@ _JUDGED = [
     for reply in _REPLIES
     for template in (
         Template(ACL_TO, ENDED, {**reply, REMEMBERED: 0}),
-        Template(ACL_TO, REPLY, reply, goto=QOS_TO),
+        Template(ACL_TO, REPLY, reply, goto=NEXT),
     )
 ]
 
@@ -63,4 +63,4 @@ def judged(mark: int) -> Iterator[Flow]:
 def open_to_all(number: int, mark: int) -> Flow:
     """Allow all such replies for a set of ACLs without inbound rules."""
     match: Match = {ACL_SET: number, f.CT_STATE: UNTRACKED}
-    return flow(ACL_TO, INVALID + 1, match, goto=QOS_TO, cookie=mark)
+    return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=mark)

@@ -11,23 +11,32 @@ namespace forwarded would have another source address, so the switch drops the p
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 
-from vswitchctl.model.flow import Flow
+from openflow_apps.dhcp.outdated_leases import renewal_flows
+from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import SERVICE, SwitchPort, SwitchService
+from vswitchctl.model.switch import SERVICE, Switch, SwitchPort, SwitchService
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, load, output, set_field
+from vswitchctl.pipeline.actions import Action, load, set_field
+from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import MESH, NETWORK, OUT_PORT
-from vswitchctl.pipeline.tables import ARP_ND, CLASSIFY, OUTPUT, QOS_FROM, SOURCE_ADDRESS
+from vswitchctl.pipeline.tables import (
+    ARP_ND,
+    NEXT,
+    OUTPUT,
+    SOURCE_ADDRESS,
+    Table,
+)
 
 ASKED, PASSED_ON, HELD = 123, 122, 121
 """Priorities of table arp_nd: requests to the service; ARP to its MAC, and packets to its MAC that are for
 the gateway; all other frames to its MAC, which are dropped."""
 
-CLASSIFIED, KEPT = 100, 110
-"""Priorities of classify, as for any port, and of output: over those that let a frame out."""
+NOT_FORWARDED = 110
+"""The priority in table output. It is above the flows that send a frame."""
 
 UNREACHABLE, OWN_SOURCE, OTHER_SOURCE = 101, 100, 95
 """Priorities of source_address. They are above the flows that all checked ports share."""
@@ -46,25 +55,18 @@ _TO_SERVICE: list[Action] = [set_field(f.ETH_DST, Var("mac")), load(MESH, SERVIC
 
 
 def _asked(match: Match, *actions: Action) -> Template:
-    return Template(ARP_ND, ASKED, {**_IN, **match}, [*actions, *_TO_SERVICE], goto=QOS_FROM)
+    return Template(ARP_ND, ASKED, {**_IN, **match}, [*actions, *_TO_SERVICE], goto=NEXT)
 
 
-_FROM_SERVICE = Template(
-    CLASSIFY,
-    CLASSIFIED,
-    {f.IN_PORT: Var("port"), f.VLAN_VID: 0},
-    [load(NETWORK, Var("network")), load(MESH, SERVICE)],
-    goto=SOURCE_ADDRESS,
-)
 _FROM_PORT: Match = {f.IN_PORT: Var("port")}
 _FROM_OWN_ADDRESS = {
-    version: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **ip, field: Var("address")}, goto=ARP_ND)
+    version: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **ip, field: Var("address")}, goto=NEXT)
     for version, ip, field in ((4, _V4, f.IPV4_SRC), (6, _V6, f.IPV6_SRC))
 }
 # Duplicate address detection sends from ::, and Linux never forwards a packet from that address.
 _FROM_SERVICE_PORT = (
-    Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ARP}, goto=ARP_ND),
-    Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ICMPV6, f.IPV6_SRC: 0}, goto=ARP_ND),
+    Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ARP}, goto=NEXT),
+    Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ICMPV6, f.IPV6_SRC: 0}, goto=NEXT),
     Template(SOURCE_ADDRESS, OTHER_SOURCE, _FROM_PORT),
     # While dnsmasq restarts, "destination unreachable" (RFC 792, RFC 4443) would make a client's lookup fail.
     # Without that error, the client repeats its query.
@@ -102,7 +104,7 @@ _ROUTED = Template(
     PASSED_ON,
     {**_IN, f.ETH_DST: Var("mac"), f.ETH_TYPE: Var("version")},
     [set_field(f.ETH_DST, Var("gateway"))],
-    goto=QOS_FROM,
+    goto=NEXT,
 )
 # The service asks for a client's MAC from the gateway's address, and the client answers to the MAC that it
 # knows of that: the service's, or the gateway's, which asks for no link-local address itself.
@@ -114,26 +116,10 @@ _ADVERTISED_TO_GATEWAY = _asked(
     {**_ADVERTISEMENT, f.ETH_DST: Var("gateway"), f.IPV6_DST: Var("address"), f.ND_TARGET: _LINK_LOCAL}
 )
 _ARP_REPLY = Template(
-    ARP_ND, PASSED_ON, {**_IN, **_ARP, f.ETH_DST: Var("mac")}, [load(MESH, SERVICE)], goto=QOS_FROM
+    ARP_ND, PASSED_ON, {**_IN, **_ARP, f.ETH_DST: Var("mac")}, [load(MESH, SERVICE)], goto=NEXT
 )
 _HELD = Template(ARP_ND, HELD, {**_IN, f.ETH_DST: Var("mac")})
-_INTO_SERVICE = Template(
-    OUTPUT, CLASSIFIED, {**_IN, MESH: SERVICE, OUT_PORT: Var("port")}, [output(Var("port"))]
-)
-_KEPT = Template(OUTPUT, KEPT, {MESH: SERVICE, OUT_PORT: Var("port")})
-
-
-def from_service(port: SwitchPort, tag: int) -> Flow:
-    """What the service sends: a flow of classify."""
-    return _FROM_SERVICE(cookie(port.owner), port=port.ofport, network=tag)
-
-
-def into_service(port: SwitchPort, tag: int) -> Flow:
-    """Return the flow in table output for the service's port.
-
-    The flow matches only frames that table arp_nd has marked, so frames from a link or an uplink are dropped.
-    """
-    return _INTO_SERVICE(cookie(port.owner), port=port.ofport, network=tag)
+_DROP_AT_LINK = Template(OUTPUT, NOT_FORWARDED, {MESH: SERVICE, OUT_PORT: Var("port")})
 
 
 def service_sources(service: SwitchService) -> Iterator[Flow]:
@@ -175,6 +161,43 @@ def _link_local(service: SwitchService, mark: int) -> Iterator[Flow]:
         yield _ROUTED(mark, network=service.tag, mac=service.mac, version=kind, gateway=service.gateway)
 
 
-def kept_here(owner: Owner, port: int) -> Iterator[Flow]:
-    """Drop what is of a service at a port that leads to another bridge or outside: a flow of output."""
-    yield _KEPT(cookie(owner), port=port)
+def _drop_at_link(owner: Owner, port: int) -> Iterator[Flow]:
+    """Yield the flow in table output that prevents the frames of a service from leaving through a port."""
+    yield _DROP_AT_LINK(cookie(owner), port=port)
+
+
+def _leaves_bridge(port: SwitchPort) -> bool:
+    """Check whether the port leads to another Open vSwitch bridge or to a physical network."""
+    return port.outside or any(part.vid is not None or part.vni is not None for part in port.memberships)
+
+
+@dataclass(frozen=True)
+class Dhcp:
+    """The DHCP app. It has no tables, and adds its flows to the tables of switching and port security."""
+
+    name: str = "dhcp"
+    tables: tuple[Table, ...] = ()
+    reads: tuple[str, ...] = ("owner", "ports", "services")
+
+    def compile(self, switch: Switch) -> Iterator[Entry]:
+        """Yield the flows of one bridge."""
+        return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part]:
+        """Yield the parts of each service, and a part for each port that leaves the bridge."""
+        if not switch.services:
+            return
+        securities = (port.security for port in switch.ports if port.security is not None)
+        checks_addresses = any(
+            not source.any_address for security in securities for source in security.sources
+        )
+        for service in switch.services:
+            yield Part(("requests", service.tag), (service,), to_service)
+            yield Part(("sources", service.tag), (service,), service_sources)
+            if checks_addresses:
+                yield Part(("renewals", service.tag), (switch.owner, service), renewal_flows)
+        for port in filter(_leaves_bridge, switch.ports):
+            yield Part(("link", port.ofport), (port.owner, port.ofport), _drop_at_link)
+
+
+APP = Dhcp()

@@ -17,7 +17,7 @@ from vswitchctl.pipeline.actions import in_port, move, set_field
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import NETWORK, SCRATCH
-from vswitchctl.pipeline.tables import ARP_ND, PORT_SECURITY, SOURCE_ADDRESS
+from vswitchctl.pipeline.tables import NEXT, PORT_SECURITY, SOURCE_ADDRESS
 
 ARP_FOR_SERVER, RENEWAL = 106, 80
 """In port_security and source_address, these priorities are between the allowed and the refused sources."""
@@ -36,7 +36,7 @@ _RENEWAL = Template(
         f.UDP_DST: 67,
     },
     [set_field(f.IPV4_SRC, 0)],
-    goto=ARP_ND,
+    goto=NEXT,
 )
 
 

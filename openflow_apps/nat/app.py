@@ -4,7 +4,7 @@ Tables nat_out, nat_out_done, nat_in and nat_in_done, where packets enter or lea
 has a conntrack zone of its own, for tenants with the same addresses open the same connections. In a known
 connection conntrack goes on with its first translation, whatever a flow says, in ICMP errors about it, too.
 
-`nat_helpers.py` adds FTP and TFTP, and `nat_fragments.py` adds fragments for port forwards.
+`ftp_helpers.py` adds FTP and TFTP, and `fragments.py` adds fragments for port forwards.
 
 Packets of a router to a next hop outside come with a MAC that stands for both, so a bridge in between needs
 to know nothing. What leads from one outer address to another is translated twice, as by two routers.
@@ -16,13 +16,17 @@ to MACs that it alone has on the LAN. Floating addresses are translated at the h
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache
 from itertools import product
 
 from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, client_shares, translate
 from openflow_apps.nat.fragments import fragment_flows
 from openflow_apps.nat.ftp_helpers import INBOUND, OUTBOUND, Direction, helper_templates, related_flows
+from openflow_apps.nat.outer_neighbours import outer_neighbour_flows, request_neighbour
+from openflow_apps.routing.app import ANSWER_ARP, ANSWER_NEXT_HOP_ARP, ANSWER_PING, SEND_TO_ROUTER
+from openflow_apps.routing.next_hop import noting_outer
 from vswitchctl.model.document.nat import (
     EXHAUSTED_RULE,
     FLOATING_RULE,
@@ -35,7 +39,7 @@ from vswitchctl.model.document.nat import (
 )
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.conntrack import NUMBERS
-from vswitchctl.model.switch import ForwardNat, NatHop, SwitchNat
+from vswitchctl.model.switch import ForwardNat, NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
     load,
@@ -45,16 +49,22 @@ from vswitchctl.pipeline.actions import (
 )
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
+from vswitchctl.pipeline.punt import Answer, Opcode
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, ROUTER, Bits
 from vswitchctl.pipeline.tables import (
     CT_TO,
     L2_LOOKUP,
+    NAT_FRAGMENTS,
     NAT_IN,
     NAT_IN_DONE,
     NAT_OUT,
     NAT_OUT_DONE,
+    NEXT,
     NEXT_HOP,
+    OUTER_KNOWN,
+    OUTER_LEARNED,
     ROUTE,
+    Table,
 )
 
 UNTRANSLATED, REPLIES, TO_OUTER, SINGLE, ANY, DEFAULT = 110, 110, 100, 100, 50, 0
@@ -100,7 +110,7 @@ _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_
 # datapath in userspace sends them on (conn_not_found in lib/conntrack.c of Open vSwitch). The kernel's drops
 # them before (ovs_ct_commit in net/openvswitch/conntrack.c of Linux).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
-_OUT_ELSEWHERE = Template(NAT_OUT, ANY, _OF_ROUTER, goto=CT_TO)
+_OUT_ELSEWHERE = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # A packet of another host leaves by the uplink that it came by, and from the gateway, too.
 _FROM_NOWHERE = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _ONWARD = {
@@ -118,7 +128,7 @@ _IN_FAILED = Template(NAT_IN_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_ST
 _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 
 
-def lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
+def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     """The flows of l2_lookup for a next hop outside: of packets that routers sent, and nothing else there.
 
     From a LAN of several hosts come those that other hosts have routed, by any of their MACs.
@@ -131,17 +141,6 @@ def lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     yield _FROM_OUTSIDE(mark, **here)
 
 
-def nat_flows(routers: Sequence[SwitchNat]) -> Iterator[Flow]:
-    """Yield the flows of the NAT tables, and the flows in table route that lead to these tables."""
-    if routers:
-        yield _IN_DONE(cookie(routers[0].owner))
-        yield from related_flows(cookie(routers[0].owner))
-    for router in routers:
-        yield from _out(router)
-        yield from _in(router)
-        yield from fragment_flows(router)
-
-
 def _helpers(router: SwitchNat) -> tuple[Helper, ...]:
     return tuple(helper for helper in HELPERS if router.missing_modules.isdisjoint(helper.modules))
 
@@ -151,8 +150,8 @@ def _address_templates(
     direction: Direction, priority: int, mask: int, helpers: tuple[Helper, ...]
 ) -> tuple[Template, ...]:
     """Return the templates of a rule that replaces the addresses `before`/`mask` with the address `after`."""
-    field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
-    addresses: Match = {field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
+    address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
+    addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
     match: Match = {**_OF_ROUTER, **(addresses if mask else {})}
     translation = nat(side, 4, Var("after"), None)
     return (
@@ -201,7 +200,7 @@ def _out(router: SwitchNat) -> Iterator[Flow]:
     yield _OUT_FAILED(mark, router=number)
     for address, length in router.prefixes:
         match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _prefix(address, length)}
-        mac = other_host(router, address, length)
+        mac = _other_host(router, address, length)
         if mac:
             onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), _FROM_NOWHERE]
             yield flow(NAT_OUT_DONE, TO_OUTER, match, onward, CT_TO, cookie=mark)
@@ -217,7 +216,7 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
     for address, length in router.prefixes:
         match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _prefix(address, length)}
         shared = length == 32 and address not in router.single
-        priority, mac = GATEWAYS if shared else OUTER, other_host(router, address, length)
+        priority, mac = GATEWAYS if shared else OUTER, _other_host(router, address, length)
         if mac and router.hops:  # the sender still has the MAC of this host
             leave = load(OUT_PORT, router.hops[0].ofport), _FROM_NOWHERE
             onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *leave]
@@ -271,7 +270,7 @@ def _replies(router: SwitchNat) -> Iterator[Flow]:
             )
 
 
-def other_host(router: SwitchNat, address: int, length: int = 32) -> int:
+def _other_host(router: SwitchNat, address: int, length: int = 32) -> int:
     """The MAC on the LAN of the other host that translates these outer addresses; 0 where this one does."""
     of = (
         one.elsewhere for one in router.floating if one.address == address and length == 32 and not one.pooled
@@ -304,3 +303,63 @@ def _forward(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
         usable = [helper for helper in helpers if port in (0, helper.port)]
         templates += helper_templates(INBOUND, SINGLE, match, translation, usable)
         yield from _fill(templates, mark, router)
+
+
+def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
+    """Answer ARP requests for the addresses of a router in its outer network; learn MACs from next hops'."""
+    mark = cookie(router.owner, SOURCE_RULE)
+    floating = {one.address: one for one in router.floating}
+    # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
+    unassigned = dict(router.unassigned)
+    for address in router.single:
+        if _other_host(router, address):
+            continue
+        if address not in floating and address not in unassigned:
+            yield ANSWER_PING[4](mark, router=router.outer, address=address)
+        yield ANSWER_ARP(mark, network=router.tag, gateway=address, gateway_mac=router.gateway)
+        for hop in next_hops:
+            if hop.tag == router.tag and hop.version == 4:
+                yield noting_outer(hop, ANSWER_NEXT_HOP_ARP, address, mark)
+
+
+@dataclass(frozen=True)
+class Nat:
+    """The NAT app. It also adds the flows that lead from the routing and switching tables to its tables."""
+
+    name: str = "nat"
+    tables: tuple[Table, ...] = (
+        NAT_OUT,
+        NAT_OUT_DONE,
+        NAT_IN,
+        NAT_FRAGMENTS,
+        NAT_IN_DONE,
+        OUTER_LEARNED,
+        OUTER_KNOWN,
+    )
+    reads: tuple[str, ...] = ("owner", "routers", "next_hops", "nats")
+    answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.OUTER_NEIGHBOUR: request_neighbour})
+
+    def compile(self, switch: Switch) -> Iterator[Flow]:
+        """Yield the flows of all NAT routers of one bridge."""
+        if not switch.nats:
+            return
+        shared_cookie = cookie(switch.nats[0].owner)
+        yield _IN_DONE(shared_cookie)
+        yield from related_flows(shared_cookie)
+        for router in switch.nats:
+            for hop in router.hops:
+                yield from _lookup_flows(router, hop)
+            yield from _outer_addresses(router, switch.next_hops)
+            yield from _out(router)
+            yield from _in(router)
+            yield from fragment_flows(router)
+        # Standby hosts send packets to a MAC address that only the active host has in the outer network.
+        active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}
+        for router in active_routers.values():
+            yield SEND_TO_ROUTER[4](
+                cookie(router.owner), network=router.tag, mac=router.host, router=router.outer
+            )
+        yield from outer_neighbour_flows(switch)
+
+
+APP = Nat()

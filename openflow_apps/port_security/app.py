@@ -11,8 +11,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 
-from openflow_apps.dhcp.app import service_sources
-from openflow_apps.dhcp.outdated_leases import renewal_flows
 from openflow_apps.lan.bpdus import BRIDGE_GROUP, note_bpdu
 from openflow_apps.port_security.refused_macs import note_refused_mac
 from vswitchctl.model.flow import Entry, Flow
@@ -55,7 +53,7 @@ from vswitchctl.pipeline.fields import (
     UDP_SRC,
     Field,
 )
-from vswitchctl.pipeline.tables import ARP_ND, BPDUS, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
+from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
 
 DHCP_SERVER, DHCP_CLIENT = 67, 68
 """UDP ports, RFC 2131 section 4.1."""
@@ -114,8 +112,8 @@ _UNADDRESSED: tuple[Match, ...] = (
         for kind in (ICMPV6_MLD_REPORT, ICMPV6_MLD_DONE, ICMPV6_RS, ICMPV6_NS, ICMPV6_MLD2_REPORT)
     ),
 )
-_NO_ADDRESS = [Template(SOURCE_ADDRESS, NO_ADDRESS, match, goto=ARP_ND) for match in _UNADDRESSED]
-_NOT_IP = Template(SOURCE_ADDRESS, DEFAULT, {}, goto=ARP_ND)
+_NO_ADDRESS = [Template(SOURCE_ADDRESS, NO_ADDRESS, match, goto=NEXT) for match in _UNADDRESSED]
+_NOT_IP = Template(SOURCE_ADDRESS, DEFAULT, {}, goto=NEXT)
 
 LINK_LOCAL: Prefix = (0xFE80 << 112, 64)
 """RFC 4291 section 2.5.6."""
@@ -156,7 +154,7 @@ def _leading(field: Field, address: Address, length: int) -> Match:
 
 def _arp(address: Address, length: int) -> Template:
     match: Match = {**_SENDER, **_ARP, ARP_SHA: Var("mac"), **_leading(ARP_SPA, address, length)}
-    return Template(PORT_SECURITY, CHECKED, match, goto=ARP_ND)
+    return Template(PORT_SECURITY, CHECKED, match, goto=NEXT)
 
 
 def _neighbours(message: Match, option: Field, after: Table, priority: int = CHECKED) -> list[Template]:
@@ -171,7 +169,7 @@ def _from(field: Field, address: Address, length: int, priority: int = KNOWN) ->
     """IP packets with a source address that begins with these bits."""
     ethertype = ETH_TYPE_IPV4 if field is IPV4_SRC else ETH_TYPE_IPV6
     match: Match = {**_SENDER, ETH_TYPE: ethertype, **_leading(field, address, length)}
-    return Template(SOURCE_ADDRESS, priority, match, goto=ARP_ND)
+    return Template(SOURCE_ADDRESS, priority, match, goto=NEXT)
 
 
 def _ipv4(address: Address, length: int) -> list[Template]:
@@ -229,7 +227,7 @@ _VRRP = {
         SOURCE_ADDRESS,
         KNOWN,
         {**_SENDER, ETH_TYPE: ethertype, IP_PROTO: VRRP, source: Var("address"), destination: group},
-        goto=ARP_ND,
+        goto=NEXT,
     )
     for version, ethertype, source, destination, group in (
         (4, ETH_TYPE_IPV4, IPV4_SRC, IPV4_DST, 224 << 24 | 18),
@@ -273,24 +271,20 @@ class PortSecurityApp:
 
     name: str = "port-security"
     tables: tuple[Table, ...] = (PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS)
-    reads: tuple[str, ...] = ("owner", "ports", "services")
+    reads: tuple[str, ...] = ("owner", "ports")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """Flows that allow each checked port its own sources, and drop the rest."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield a shared part, a part for each port with port security, and a part for each DHCP service."""
+        """Yield a shared part, and a part for each port with port security."""
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
             securities = (port.security for port in checked if port.security is not None)
             by_address = any(not source.any_address for one in securities for source in one.sources)
             yield Part("shared", (switch.owner, by_address), _shared)
-            for service in switch.services if by_address else ():
-                yield Part(("renewals", service.tag), (switch.owner, service), renewal_flows)
         yield Parts(checked, _port_part)
-        for service in switch.services:
-            yield Part(("service", service.tag), (service,), service_sources)
 
 
 APP = PortSecurityApp()

@@ -32,8 +32,7 @@ from vswitchctl.pipeline.fields import (
 )
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import (
-    CT_FROM,
-    OUTPUT,
+    NEXT,
     PUNT,
     QOS_FROM,
     QOS_FROM_PACKETS,
@@ -50,8 +49,8 @@ BACK, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
 RATE_FROM, PACKETS_FROM, RATE_TO, PACKETS_TO = range(4)
 """Slots of a port's meters, before those of storm control. A slot is part of the meter's id: it stays."""
 
-_FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=CT_FROM)
-_TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=OUTPUT)
+_FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
+_TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
 # A flood has a copy for its ingress port, which is never sent, so the meter must not count it.
 _TO_BACK = Template(QOS_TO, BACK, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
@@ -104,7 +103,7 @@ class _Port:
     def sending(self) -> Iterator[Flow]:
         """Flows for what the port sends: bit rate, packet rate, storm limits."""
         limits = self._limits
-        after = STORM if limits.limits_groups else CT_FROM
+        after = STORM if limits.limits_groups else NEXT
         first, second = _both(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
         following = after if second is None else QOS_FROM_PACKETS
         metered, queued = first is not None, limits.queue > 0
@@ -124,9 +123,9 @@ class _Port:
         first, second = _both(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
         if first is not None:
             yield _TO_BACK(self._cookie, port=self._port)
-            yield self._metered(_step(QOS_TO, OUTPUT if second is None else QOS_TO_PACKETS, True), first)
+            yield self._metered(_step(QOS_TO, NEXT if second is None else QOS_TO_PACKETS, True), first)
         if second is not None:
-            yield self._metered(_step(QOS_TO_PACKETS, OUTPUT, True), second)
+            yield self._metered(_step(QOS_TO_PACKETS, NEXT, True), second)
 
 
 def _both(

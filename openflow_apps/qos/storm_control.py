@@ -18,7 +18,7 @@ from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, GROUP_BIT, IN_PORT
 from vswitchctl.pipeline.registers import OUT_PORT
-from vswitchctl.pipeline.tables import CT_FROM, CT_TO, FLOOD, STORM, UNKNOWN_STORM
+from vswitchctl.pipeline.tables import FLOOD, NEXT, STORM, UNKNOWN_STORM
 
 LIMITED, DEFAULT = 100, 0
 """Priorities: limited packets, and everything else. In storm, LIMITED + 1 is broadcast: a group address like
@@ -29,10 +29,10 @@ BROADCAST = 0xFFFFFFFFFFFF
 TO_ALL, TO_GROUPS, TO_UNKNOWN = 4, 5, 6
 """Slots of a port's meters, after those of `qos.py`. A slot is part of the meter's id: it stays."""
 
-_STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=CT_FROM)
+_STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
 _NOWHERE: Match = {IN_PORT: Var("port"), OUT_PORT: 0}
 _UNKNOWN = Template(UNKNOWN_STORM, LIMITED, _NOWHERE, [resubmit(FLOOD)], meter=Var("meter"))
-_UNKNOWN_FOUND = Template(UNKNOWN_STORM, DEFAULT, {}, goto=CT_TO)
+_UNKNOWN_FOUND = Template(UNKNOWN_STORM, DEFAULT, {}, goto=NEXT)
 
 
 @cache
@@ -40,7 +40,7 @@ def _group(broadcast: bool, metered: bool) -> Template:
     address = BROADCAST if broadcast else (GROUP_BIT, GROUP_BIT)
     match: Match = {IN_PORT: Var("port"), ETH_DST: address}
     meter = Var("meter") if metered else None
-    return Template(STORM, LIMITED + broadcast, match, goto=CT_FROM, meter=meter)
+    return Template(STORM, LIMITED + broadcast, match, goto=NEXT, meter=meter)
 
 
 def default_flows(mark: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:

@@ -14,15 +14,13 @@ from ipaddress import ip_network
 
 from openflow_apps.acl.gateway_ping import forgetting
 from openflow_apps.icmp_arp_tcp_replies import NO_ROUTE, PACKET_TOO_BIG, TIME_EXCEEDED, icmp_error
-from openflow_apps.nat.app import nat_flows, other_host
-from openflow_apps.nat.outer_neighbours import outer_neighbour_flows, request_neighbour
+from openflow_apps.routing import next_hop
 from openflow_apps.routing.floating import floating_flows, floating_known, to_floating
-from openflow_apps.routing.next_hop import address_words, noting, noting_outer, noting_questions
+from openflow_apps.routing.next_hop import address_words, noting, noting_questions
 from openflow_apps.routing.next_hop_probes import counting_flows
 from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
-from vswitchctl.model.document.nat import SOURCE_RULE
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.switch import NextHop, RoutedNetwork, Switch, SwitchNat, SwitchRouter
+from vswitchctl.model.switch import RoutedNetwork, Switch, SwitchRouter
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, check_pkt_larger, dec_ttl, load, move, set_field
 from vswitchctl.pipeline.cookies import cookie
@@ -50,14 +48,8 @@ from vswitchctl.pipeline.tables import (
     L2_LEARNING,
     L2_LOOKUP,
     MTU,
-    NAT_FRAGMENTS,
-    NAT_IN,
-    NAT_IN_DONE,
-    NAT_OUT,
-    NAT_OUT_DONE,
     NEIGHBOUR,
-    OUTER_KNOWN,
-    OUTER_LEARNED,
+    NEXT,
     OUTPUT,
     ROUTE,
     Table,
@@ -111,8 +103,8 @@ _ARP_QUESTION: Match = {
     f.ARP_OP: f.ARP_REQUEST,
     f.ARP_TPA: Var("gateway"),
 }
-_ARP = Template(GATEWAY, FOR_US, _ARP_QUESTION, _ARP_ANSWER, goto=OUTPUT)
-_ARP_OF_NEXT_HOP = noting_questions(_ARP_ANSWER)
+ANSWER_ARP = Template(GATEWAY, FOR_US, _ARP_QUESTION, _ARP_ANSWER, goto=OUTPUT)
+ANSWER_NEXT_HOP_ARP = noting_questions(_ARP_ANSWER)
 _SOLICITATION: Match = {
     NETWORK: Var("network"),
     **_ND,
@@ -142,7 +134,7 @@ _ADVERTISE = Template(
     [move(f.ETH_SRC, f.ND_TLL), *_BACK],
     goto=OUTPUT,
 )
-_TO_ROUTER = {
+SEND_TO_ROUTER = {
     version: Template(
         GATEWAY,
         OTHER + 1,
@@ -184,7 +176,7 @@ def _echo(version: int) -> Template:
     return Template(ROUTE, ECHO, match, actions, goto=ACL_SET_TO)
 
 
-_ECHO = {version: _echo(version) for version in _IP}
+ANSWER_PING = {version: _echo(version) for version in _IP}
 _OWN = {
     version: Template(ROUTE, OWN, {ROUTER: Var("router"), f.ETH_TYPE: ip, _DST[version]: Var("address")})
     for version, ip in _IP.items()
@@ -195,7 +187,7 @@ _NEIGHBOUR = {
         FOR_US,
         {NETWORK: Var("network"), f.ETH_TYPE: ip, _DST[version]: Var("address")},
         [set_field(f.ETH_DST, Var("mac"))],
-        goto=L2_LOOKUP,
+        goto=NEXT,
     )
     for version, ip in _IP.items()
 }
@@ -265,15 +257,15 @@ def _network(network: RoutedNetwork, router: int, measured: Collection[int]) -> 
     mark = cookie(network.owner)
     for version, address in network.gateways:
         if version == 4:
-            yield _ARP(mark, network=network.tag, gateway=address, gateway_mac=network.mac)
+            yield ANSWER_ARP(mark, network=network.tag, gateway=address, gateway_mac=network.mac)
         else:
             yield _SOLICITED(mark, network=network.tag, address=address, mac=network.mac)
             yield _NO_SOURCE(mark, network=network.tag, address=address)
-        yield _ECHO[version](mark, router=router, address=address)
+        yield ANSWER_PING[version](mark, router=router, address=address)
         yield _OWN[version](mark, router=router, address=address)
     for version, address in dict(reversed(network.gateways)).items():  # the first of each version
         words = address_words(GATEWAY_WORDS, version, address)
-        yield _TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)
+        yield SEND_TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)
         yield _EXPIRED[version](mark, network=network.tag, **words)
         yield _NO_WAY[version](mark, network=network.tag, **words)
         if version in measured:
@@ -321,23 +313,6 @@ def _routes(router: SwitchRouter) -> Iterator[Flow]:
         yield from _route(route.mtu, prefix_match, onto, after, cookie(router.owner, route.number))
 
 
-def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
-    """Answer ARP requests for the addresses of a router in its outer network; learn MACs from next hops'."""
-    mark = cookie(router.owner, SOURCE_RULE)
-    floating = {one.address: one for one in router.floating}
-    # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
-    unassigned = dict(router.unassigned)
-    for address in router.single:
-        if other_host(router, address):
-            continue
-        if address not in floating and address not in unassigned:
-            yield _ECHO[4](mark, router=router.outer, address=address)
-        yield _ARP(mark, network=router.tag, gateway=address, gateway_mac=router.gateway)
-        for hop in next_hops:
-            if hop.tag == router.tag and hop.version == 4:
-                yield noting_outer(hop, _ARP_OF_NEXT_HOP, address, mark)
-
-
 @dataclass(frozen=True)
 class Routing:
     """App: routing. A bridge without routers costs one flow; a router one for each address it can reach."""
@@ -345,17 +320,14 @@ class Routing:
     name: str = "routing"
     tables: tuple[Table, ...] = (
         *(GATEWAY, GATEWAY_ND, ROUTE, MTU, NEIGHBOUR),
-        *(OUTER_LEARNED, OUTER_KNOWN),
         *(FLOATING, FLOATING_LEARNED, FLOATING_KNOWN),
-        *(NAT_OUT, NAT_OUT_DONE, NAT_IN, NAT_FRAGMENTS, NAT_IN_DONE),
     )
-    reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "next_hop_probes", "nats")
+    reads: tuple[str, ...] = ("owner", "networks", "routers", "next_hops", "next_hop_probes")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.TIME_EXCEEDED: time_exceeded,
             Opcode.NO_ROUTE: no_route,
             Opcode.TOO_LARGE: too_large,
-            Opcode.OUTER_NEIGHBOUR: request_neighbour,
         }
     )
 
@@ -369,7 +341,7 @@ class Routing:
             for template in _NEVER:
                 yield template(mark)
         for hop in switch.next_hops:
-            yield from noting(hop, _ARP_OF_NEXT_HOP)
+            yield from noting(hop, ANSWER_NEXT_HOP_ARP)
         yield from counting_flows(switch.next_hop_probes)
         if any(router.floating for router in switch.routers):
             yield from floating_known(switch.owner)
@@ -388,14 +360,9 @@ class Routing:
                     mac=neighbour.mac,
                 )
             yield from floating_flows(router)
-        for translating in switch.nats:
-            yield from _outer_addresses(translating, switch.next_hops)
-        for of_hosts in {one.tag: one for one in switch.nats if one.host and one.answers}.values():
-            yield _TO_ROUTER[4](
-                cookie(of_hosts.owner), network=of_hosts.tag, mac=of_hosts.host, router=of_hosts.outer
-            )
-        yield from nat_flows(switch.nats)
-        yield from outer_neighbour_flows(switch)
 
 
 APP = Routing()
+
+APPS = [APP, next_hop.APP]
+"""The entry point of routing. The flows of next hops have other inputs, and are compiled separately."""

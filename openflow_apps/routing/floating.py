@@ -30,8 +30,8 @@ from vswitchctl.pipeline.tables import (
     FLOATING_LEARNED,
     GATEWAY,
     L2_LEARNING,
-    L2_LOOKUP,
     NEIGHBOUR,
+    NEXT,
 )
 
 DECLARED, RANGE = 100, 90
@@ -103,8 +103,8 @@ _NEIGHBOUR = {
 }
 _ASK = tenant_punt(Opcode.NEXT_HOP, FLOATING_KNOWN)
 _KNOWN = (
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LATELY}, goto=L2_LOOKUP),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=L2_LOOKUP),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LATELY}, goto=NEXT),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=NEXT),
     Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: UNKNOWN}, _ASK),
 )
 

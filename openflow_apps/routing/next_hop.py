@@ -23,10 +23,10 @@ from vswitchctl.pipeline.ip import version_of
 from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in, tenant_punt
 from vswitchctl.pipeline.registers import GATEWAY_WORDS, NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS, OUT_PORT, Bits
 from vswitchctl.pipeline.tables import (
-    CT_TO,
     FLOOD,
     GATEWAY,
     L2_LEARNING,
+    NEXT,
     NEXT_HOP,
     NEXT_HOP_KNOWN,
     NEXT_HOP_LEARNED,
@@ -62,8 +62,8 @@ _NEXT_HOP = {
 }
 _ASK = tenant_punt(Opcode.NEXT_HOP, NEXT_HOP_KNOWN)
 _KNOWN = [
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LATELY}, goto=CT_TO),
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=CT_TO),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LATELY}, goto=NEXT),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=NEXT),
     Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: UNKNOWN}, _ASK),
 ]
 

@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from operator import itemgetter
 
-from openflow_apps.dhcp.app import to_service
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownAddress, Switch
@@ -50,7 +49,7 @@ from vswitchctl.pipeline.fields import (
     PROTO_ICMPV6,
 )
 from vswitchctl.pipeline.registers import NETWORK, SCRATCH
-from vswitchctl.pipeline.tables import ARP_ND, ND_ANSWER, QOS_FROM, Table
+from vswitchctl.pipeline.tables import ARP_ND, ND_ANSWER, NEXT, Table
 
 BROADCAST = 0xFFFFFFFFFFFF
 
@@ -84,9 +83,7 @@ _ND: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6, ICMPV6_CODE: 0}
 _SOLICITATION: Match = {**_ND, ICMPV6_TYPE: ICMPV6_NS}
 
 # A gratuitous ARP announces the sender's address or looks for a duplicate (RFC 5227): flooded.
-_OWN = Template(
-    ARP_ND, NOT_FOR_US, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=QOS_FROM
-)
+_OWN = Template(ARP_ND, NOT_FOR_US, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=NEXT)
 _ARP = Template(
     ARP_ND,
     KNOWN,
@@ -107,10 +104,10 @@ _ASK_ARP = Template(
     KNOWN,
     {NETWORK: Var("network"), ETH_DST: BROADCAST, **_REQUEST, ARP_TPA: Var("address")},
     [set_field(ETH_DST, Var("mac"))],
-    goto=QOS_FROM,
+    goto=NEXT,
 )
 # An ARP probe is flooded: any machine may have to answer it (RFC 5227 section 2.1.1).
-_PROBE = Template(ARP_ND, NOT_FOR_US, {**_REQUEST, ARP_SPA: 0}, goto=QOS_FROM)
+_PROBE = Template(ARP_ND, NOT_FOR_US, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
 # The IPv6 destination stays the group (RFC 6085): hosts may answer a unicast solicitation without their MAC
 # (RFC 4861 section 4.4).
 _ASK_ND = Template(
@@ -118,10 +115,10 @@ _ASK_ND = Template(
     KNOWN,
     {NETWORK: Var("network"), ETH_DST: (GROUP_BIT, GROUP_BIT), **_SOLICITATION, ND_TARGET: Var("address")},
     [set_field(ETH_DST, Var("mac"))],
-    goto=QOS_FROM,
+    goto=NEXT,
 )
 # Without a source option: duplicate address detection (RFC 4862 section 5.4.2), or no room for ours.
-_NO_SOURCE = Template(ARP_ND, NOT_FOR_US, {**_SOLICITATION, ND_SLL: 0}, goto=QOS_FROM)
+_NO_SOURCE = Template(ARP_ND, NOT_FOR_US, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,
     KNOWN,
@@ -138,7 +135,7 @@ _SOLICITED = Template(
 )
 # The target's option is a field of advertisements, and the frame is one only from this table on.
 _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(ETH_SRC, ND_TLL), in_port()])
-_PASS = Template(ARP_ND, DEFAULT, {}, goto=QOS_FROM)
+_PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 
 
 _ANSWERS = {4: TemplateSet(_ARP, _OWN), 6: TemplateSet(_SOLICITED)}
@@ -173,7 +170,7 @@ class ArpNd:
 
     name: str = "arp-nd"
     tables: tuple[Table, ...] = (ARP_ND, ND_ANSWER)
-    reads: tuple[str, ...] = ("owner", "ports", "addresses", "services")
+    reads: tuple[str, ...] = ("owner", "ports", "addresses")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
         """The flows of one bridge; none where it has no endpoint that could ask."""
@@ -185,8 +182,6 @@ class ArpNd:
         versions = frozenset(map(itemgetter(1), switch.addresses))  # of each `KnownAddress`, quickly
         yield Part("shared", (switch.owner, has_endpoints, versions), _shared)
         yield Parts(switch.addresses, _address_part)
-        for service in switch.services:
-            yield Part(("service", service.tag), (service,), to_service)
 
 
 APP = ArpNd()

@@ -27,7 +27,7 @@ from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, GROUP_BIT, IN_PORT
 from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
-from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, L2_LOOKUP, Table
+from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
 INVALID, DUPLICATE, KNOWN, UNKNOWN, DEFAULT = 120, 110, 100, 10, 0
 """Priorities: invalid sources, declared ones behind a second port, declared ones, others, the rest."""
@@ -36,7 +36,7 @@ ONE_AT_A_TIME = 2
 """Limit for a single learned flow: Open vSwitch counts the one that it replaces, too."""
 
 _GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
-_KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: Var("mac")}, goto=L2_LOOKUP)
+_KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: Var("mac")}, goto=NEXT)
 _LEARN_SOURCE = learn(
     L2_LEARNED,
     priority=UNKNOWN,
@@ -51,16 +51,16 @@ _LEARN = Template(
     UNKNOWN,
     {NETWORK: Var("network"), LEARN: 1, IN_PORT: Var("port")},
     [_LEARN_SOURCE],
-    goto=L2_LOOKUP,
+    goto=NEXT,
 )
 _DUPLICATE_SOURCE = Template(
     L2_LEARNING,
     DUPLICATE,
     {NETWORK: Var("network"), LEARN: 1, ETH_SRC: Var("mac")},
     [_LEARN_SOURCE],
-    goto=L2_LOOKUP,
+    goto=NEXT,
 )
-_NOTHING_TO_LEARN = Template(L2_LEARNING, DEFAULT, {}, goto=L2_LOOKUP)
+_NOTHING_TO_LEARN = Template(L2_LEARNING, DEFAULT, {}, goto=NEXT)
 
 
 def learned_cookie(port: SwitchPort, part: Membership) -> int:

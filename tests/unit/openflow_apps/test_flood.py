@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from openflow_apps.acl.app import APP as ACL
-from openflow_apps.acl.app import CONNTRACK
+from openflow_apps.conntrack.app import APP as CONNTRACK
 from openflow_apps.routing.app import APP as ROUTING
 from openflow_apps.switching.l2 import APP as L2
 from openflow_apps.switching.l2 import FLOOD_PORTS

@@ -1,0 +1,117 @@
+"""Send the packets of interfaces with ACLs through conntrack, and commit or reject their connections.
+
+`openflow_apps/acl/app.py` explains how these tables work together with the tables of the ACL rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import product
+
+from openflow_apps.acl.directions import FROM, TO, UNFILTERED
+from openflow_apps.conntrack import recovered_connections
+from openflow_apps.conntrack.transferred_connections import confirm, confirming
+from openflow_apps.icmp_arp_tcp_replies import reject
+from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.switch import SERVICE, PortAcl, Switch, SwitchPort
+from vswitchctl.pipeline.app import Part, Parts, single
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.encode import TemplateSet, flow
+from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, continue_in
+from vswitchctl.pipeline.registers import (
+    MESH,
+    NETWORK,
+    OUT_PORT,
+)
+from vswitchctl.pipeline.tables import (
+    ACL_SET_FROM,
+    ACL_SET_TO,
+    COMMIT_FROM,
+    COMMIT_TO,
+    CT_FROM,
+    CT_TO,
+    NEXT,
+    Table,
+)
+
+
+def to_sender(packet: PacketIn) -> Iterator[PacketOut]:
+    """Reject a packet on its ingress bridge: the answer leaves by the port it came from."""
+    reply = reject(packet.data)
+    if reply is not None:
+        registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.in_port}
+        yield continue_in(TO.next, reply, registers)
+
+
+def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
+    """Reject a packet before its receiver: the answer takes the path of the receiver's own packets."""
+    reply = reject(packet.data)
+    if reply is not None:
+        registers = {NETWORK: packet.register(NETWORK)}
+        yield continue_in(FROM.next, reply, registers, in_port=packet.register(OUT_PORT))
+
+
+def _serviced(owner: Owner) -> Iterator[Flow]:
+    """Exempt what endpoints exchange with their network's DHCP and DNS service."""
+    for table in (CT_FROM, CT_TO):
+        yield flow(table, UNFILTERED + 1, {MESH: SERVICE}, goto=NEXT, cookie=cookie(owner))
+
+
+_OF_PORT = {
+    (covers_in, covers_out): TemplateSet(*FROM.of_port[covers_out], *TO.of_port[covers_in])
+    for covers_in, covers_out in product((False, True), (False, True))
+}
+
+
+def _of_port(ofport: int, acl: PortAcl) -> Iterator[Entry]:
+    return _OF_PORT[acl.coverage[:2]].of(cookie(acl.owner), ofport, acl.zone, acl.set)
+
+
+def _port_part(port: SwitchPort) -> Part:
+    return Part(port.ofport, (port.ofport, port.acl), _of_port)
+
+
+def _around(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) -> Iterator[Flow]:
+    for direction, rejecting in ((FROM, rejects_out), (TO, rejects_in)):
+        yield from direction.around(cookie(owner), tracked=tracked, rejecting=rejecting)
+
+
+@dataclass(frozen=True)
+class Conntrack:
+    """App: conntrack around the rules of ACLs. A port without ACLs costs no flow."""
+
+    name: str = "conntrack"
+    tables: tuple[Table, ...] = (CT_FROM, ACL_SET_FROM, COMMIT_FROM, CT_TO, ACL_SET_TO, COMMIT_TO)
+    reads: tuple[str, ...] = ("owner", "networks", "ports", "carried", "services")
+    answers: Mapping[int, Answer] = field(
+        default_factory=lambda: {
+            Opcode.REJECT_SENDER: to_sender,
+            Opcode.REJECT_RECEIVER: from_receiver,
+            Opcode.RENEWED: confirm,
+            Opcode.FORGOTTEN: recovered_connections.begin,
+            Opcode.ASKED: recovered_connections.ask,
+        }
+    )
+
+    def compile(self, switch: Switch) -> Iterator[Entry]:
+        """Every flow of one bridge that sends packets through conntrack or commits connections."""
+        return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part | Parts]:
+        """One for each port with ACLs, and one that they share."""
+        with_acls = [port for port in switch.ports if port.acl is not None]
+        if switch.networks:
+            coverages = {port.acl.coverage for port in with_acls if port.acl is not None}
+            rejects_in = any(coverage.rejects_in for coverage in coverages)
+            rejects_out = any(coverage.rejects_out for coverage in coverages)
+            yield Part("shared", (switch.owner, bool(with_acls), rejects_in, rejects_out), _around)
+        if switch.services and with_acls:
+            yield Part("services", (switch.owner,), _serviced)
+        yield Parts(with_acls, _port_part)
+        for port in switch.carried:
+            yield Part(("carried", port.zone), (port,), confirming)
+
+
+APP = Conntrack()

@@ -1,0 +1,40 @@
+"""The app for physical LANs, which compiles the flows of gateways and of VLAN probes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from openflow_apps.lan.gateway import lan_flows
+from openflow_apps.lan.vlan_probe import probe_flows
+from vswitchctl.model.flow import Entry
+from vswitchctl.model.switch import Switch
+from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.tables import LAN_FROM, LAN_TO, Table
+
+
+@dataclass(frozen=True)
+class Lan:
+    """The LAN app. It has no flows on a bridge that is not connected to a physical LAN."""
+
+    name: str = "lan"
+    tables: tuple[Table, ...] = (LAN_FROM, LAN_TO)
+    reads: tuple[str, ...] = ("ports", "lan_gateways", "lan_watches")
+
+    def compile(self, switch: Switch) -> Iterator[Entry]:
+        """Yield the flows of one bridge."""
+        return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part]:
+        """Yield one part for all gateways, and a part for each uplink that replies to VLAN probes."""
+        ports = [port for port in switch.ports for membership in port.memberships if membership.gateway]
+        if ports:
+            inputs = tuple(dict.fromkeys(ports)), switch.lan_gateways, switch.lan_watches
+            yield Part("gateways", inputs, lan_flows)
+        for port in switch.ports:
+            if port.responder is not None:
+                yield Part(port.ofport, (cookie(port.owner), port.ofport, port.responder), probe_flows)
+
+
+APP = Lan()
