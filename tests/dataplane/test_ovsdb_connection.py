@@ -15,7 +15,7 @@ from ovs.db.types import Type
 from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, run
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, port
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.ovsdb.replica import SCHEMA
+from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.resources import PortKey
 

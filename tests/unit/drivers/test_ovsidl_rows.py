@@ -10,7 +10,7 @@ from uuid import UUID
 import pytest
 from ovs.db import idl
 
-from vswitchctl.drivers.ovsdb.replica import idl_schema
+from vswitchctl.drivers.ovsdb.replica_schema import idl_schema
 from vswitchctl.drivers.ovsidl.rows import LARGE, QuickParser, QuickRow, read_columns
 
 OWN = QuickRow.__mro__[1]

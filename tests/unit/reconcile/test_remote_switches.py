@@ -16,7 +16,7 @@ from vswitchctl.drivers.openflow.channel import Channel, Limits
 from vswitchctl.drivers.openflow.observed import MalformedReplyError
 from vswitchctl.drivers.openflow.ports import parse_port_names
 from vswitchctl.drivers.openflow.wire import MessageType
-from vswitchctl.drivers.ovsdb.rows import of_topologies
+from vswitchctl.drivers.ovsdb.observed_state import of_topologies
 from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.intent.device_claims import Claims, check_claims

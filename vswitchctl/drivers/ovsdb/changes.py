@@ -6,9 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.bonds import set_bond
-from vswitchctl.drivers.ovsdb.ofports import Numbering
-from vswitchctl.drivers.ovsdb.port_qos import QosWriter, mark, only
-from vswitchctl.drivers.ovsdb.rows import (
+from vswitchctl.drivers.ovsdb.observed_state import (
     BFD,
     HEARTBEAT,
     MAC_AGEING,
@@ -17,6 +15,8 @@ from vswitchctl.drivers.ovsdb.rows import (
     bridge_config,
     port_options,
 )
+from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.drivers.ovsdb.port_qos import QosWriter, mark, only
 from vswitchctl.drivers.ovsdb.vifs import adopt, give_back, set_vif
 from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.changes import ChangeWriter, in_order
+from vswitchctl.drivers.ovsdb.observed_state import RowReader, Snapshot, of_topologies
 from vswitchctl.drivers.ovsdb.ofports import Numbering
 from vswitchctl.drivers.ovsdb.port_qos import NO_QOS, holds_queues
 from vswitchctl.drivers.ovsdb.queues import read_queues
-from vswitchctl.drivers.ovsdb.rows import RowReader, Snapshot, of_topologies
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionResult
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.ovsidl import Identity

@@ -14,7 +14,7 @@ from ovs.db import idl
 
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.place import start_remedy
-from vswitchctl.drivers.ovsdb.replica import idl_schema
+from vswitchctl.drivers.ovsdb.replica_schema import idl_schema
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.settings import UNIX, answers
