@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -71,6 +72,23 @@ def test_the_policy_returns_after_the_last_bridge_was_replaced(switch) -> None:
     switch.add_bridge("br1")
     switch.set_timeouts(1)
     until(lambda: switch.zones_with_long_timeout() == [1], "the zone has the policy again")
+
+
+def test_an_edited_policy_is_corrected(switch) -> None:
+    switch.set_timeouts(1)
+    correct = switch.ovs.vsctl("list-zone-tp", "netdev")
+    policy = switch.ovs.vsctl("--bare", "--columns=_uuid", "list", "CT_Timeout_Policy").strip()
+    switch.ovs.vsctl("set", "CT_Timeout_Policy", policy, "timeouts:udp_first=1", "timeouts:icmp_first=1")
+    switch.set_timeouts(1)
+    assert switch.ovs.vsctl("list-zone-tp", "netdev") == correct
+
+
+def test_setting_timeouts_leaves_no_descriptor_open(switch) -> None:
+    switch.set_timeouts(1)
+    descriptors = len(list(Path("/proc/self/fd").iterdir()))
+    for zone in (2, 3, 3):
+        switch.set_timeouts(zone)
+    assert len(list(Path("/proc/self/fd").iterdir())) <= descriptors
 
 
 def test_the_policy_of_another_program_stays(switch) -> None:

@@ -15,7 +15,7 @@ from ovs.db.types import Type
 from tests.support.switch.instances import SCHEMA_DIR, HostNamespace, Ovs, run
 from tests.support.switch.ovs_changes import WatchedDriver, add, bridge, port
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA
+from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA, TIMEOUTS_SCHEMA
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.resources import PortKey
 
@@ -252,6 +252,6 @@ def test_our_columns_have_the_types_of_the_servers_schema() -> None:
         value = parsed.value.type if parsed.value else None
         return parsed.key.type, value, parsed.n_min, parsed.n_max
 
-    for table, columns in SCHEMA["tables"].items():
+    for table, columns in (*SCHEMA["tables"].items(), *TIMEOUTS_SCHEMA["tables"].items()):
         for name, column in columns.items():
             assert shape(column) == shape(theirs["tables"][table]["columns"][name]), f"{table}.{name}"

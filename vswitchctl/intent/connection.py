@@ -15,6 +15,7 @@ from ovsdbapp.backend.ovs_idl import idlutils
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
+from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import ApplyError, Conflict, Forbidden, InternalError, Unreachable, VswitchctlError
 from vswitchctl.intent.scope import Scope
@@ -180,9 +181,9 @@ class IntentConnection(Client):
         """
         started, done = time.monotonic(), False
         try:
-            self.write(
-                without_collecting(command.run_idl),
-                self.timeout + scaled(command.entities // ENTITIES_PER_SECOND),
+            timeout = self.timeout + scaled(command.entities // ENTITIES_PER_SECOND)
+            _WriteIntentCommand(DatabaseApi(self), command).execute(
+                check_error=True, log_errors=False, timeout=timeout
             )
             done = True
             return command.result
@@ -307,6 +308,14 @@ class IntentCommand:
     def run_idl(self, txn: Any) -> None:
         """Compute the changes on the replica; runs again whenever another client was faster."""
         raise NotImplementedError
+
+
+class _WriteIntentCommand(Command):
+    """Runs an `IntentCommand` in a transaction while the garbage collector is paused."""
+
+    def __init__(self, api: DatabaseApi, command: IntentCommand) -> None:
+        super().__init__(api)
+        self.run_idl = without_collecting(command.run_idl)
 
 
 def _sentences(*sentences: str) -> str:

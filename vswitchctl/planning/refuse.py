@@ -125,7 +125,7 @@ def refuse_loss_of_tc(
 ) -> None:
     """Raise Conflict where Open vSwitch would remove a foreign ingress qdisc from a device.
 
-    It can leave egress qdiscs alone (`KEEP_TC` in drivers/ovsdb/observed_state.py), but not those for ingress:
+    It can leave egress qdiscs alone (`KEEP_TC` in drivers/ovsdb/port_qos.py), but not those for ingress:
     https://github.com/openvswitch/ovs-issues/issues/210. filtered: devices with an ingress qdisc.
     underlay: host and device, where tunnels make that a port, too.
     """

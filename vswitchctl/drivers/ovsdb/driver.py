@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from vswitchctl.drivers.ovsdb.changes import ChangeWriter, in_order
+from vswitchctl.drivers.ovsdb.bridge_commands import DeleteBridgeCommand, SetBridgeCommand
+from vswitchctl.drivers.ovsdb.commands import (
+    ChangeCommand,
+    IncrementNextCfgCommand,
+    IndexRowsCommand,
+    root_row,
+)
 from vswitchctl.drivers.ovsdb.observed_state import RowReader, Snapshot, of_topologies
 from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.drivers.ovsdb.port_commands import (
+    ClearQueuesCommand,
+    DeletePortCommand,
+    DeleteUnusedQosCommand,
+    SetPortCommand,
+)
 from vswitchctl.drivers.ovsdb.port_qos import NO_QOS, holds_queues
 from vswitchctl.drivers.ovsdb.queues import read_queues
-from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionResult
+from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
+from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable
@@ -34,6 +46,18 @@ _ONE_ROW_ERRORS: Final = frozenset(
     {"constraint violation", "domain error", "range error", "referential integrity violation"}
 )
 """Errors of RFC 7047 sections 4.1.3 and 5.2 that a single row causes: without it the transaction succeeds."""
+
+_COMMANDS: Final[Mapping[tuple[Action, Kind], type[ChangeCommand]]] = {
+    (Action.REMOVE, Kind.PORT): DeletePortCommand,
+    (Action.REMOVE, Kind.BRIDGE): DeleteBridgeCommand,
+    (Action.CHANGE, Kind.BRIDGE): SetBridgeCommand,
+    (Action.ADD, Kind.BRIDGE): SetBridgeCommand,
+    (Action.CHANGE, Kind.PORT): SetPortCommand,
+    (Action.ADD, Kind.PORT): SetPortCommand,
+}
+
+_ORDER: Final = (DeletePortCommand, DeleteBridgeCommand, SetBridgeCommand, SetPortCommand)
+"""A port is deleted before its bridge, and before another bridge gets a port with the same name."""
 
 
 class OvsdbDriver:
@@ -62,8 +86,10 @@ class OvsdbDriver:
         self._reader = RowReader()
         self._snapshot: Snapshot | None = None
         self._confirm_cfg = 0
+        self._pki_dir = pki_dir
         self._identity = Identity(pki_dir)
         self._database = SwitchDatabase(remote, on_change, self._reader.forget, timeout, self._identity)
+        self._api = DatabaseApi(self._database)
 
     def read(self) -> ObservedOvs:
         """The observed state; the same object as last time where nothing changed. Raises Unreachable."""
@@ -95,30 +121,28 @@ class OvsdbDriver:
         Does not wait for ovs-vswitchd: see `wait_ofports` and `wait_applied`. Raises Unreachable, in which
         case any part may have been applied: read again.
         """
-        failures = self._take_queues_away(changes)
+        failures = self._delete_queues(changes)
         if failures:
             left = {id(failure.change) for failure in failures}
             changes = [change for change in changes if id(change) not in left]
-        pending = [in_order(changes)] if changes else []
+        pending = [_in_order(changes)] if changes else []
         while pending:
             batch = pending.pop()
-            refused, outcome = self._transact(batch)
-            if outcome.error is not None and len(batch) > 1 and _one_row(outcome.error):
+            refused, refusal = self._transact(batch)
+            if refusal is not None and len(batch) > 1 and refusal.error in _ONE_ROW_ERRORS:
                 half = len(batch) // 2
                 pending += [batch[half:], batch[:half]]
                 continue
             failures += refused
-            if outcome.error is not None:
+            if refusal is not None:
                 named = {id(failure.change) for failure in refused}
-                reason = _reason(outcome.error)
+                reason = _reason(refusal)
                 failures += [Failure(change, reason) for change in batch if id(change) not in named]
-            elif outcome.next_cfg is not None:
-                self._confirm_cfg = outcome.next_cfg
             if progress is not None:
                 progress(len(batch))
         return failures
 
-    def _take_queues_away(self, changes: Sequence[Change]) -> list[Failure]:
+    def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
         """Remove the queues from devices of ports that are removed or need none any more: see `holds_queues`.
 
         Returns failures where Open vSwitch does not do so in time.
@@ -131,19 +155,9 @@ class OvsdbDriver:
             holding = [one for one in ports if one.key.name in there and holds_queues(there[one.key.name][0])]
         if not holding:
             return []
-
-        def build(transaction: Any) -> None:
-            there = self._refresh().ports
-            for change in holding:
-                if change.key.name in there and holds_queues(there[change.key.name][0]):
-                    there[change.key.name][0].qos = []
-            # The library skips the increment in a transaction that changes nothing else (ovs/db/idl.py).
-            transaction.add_op({"op": "comment", "comment": "vswitchctl: delete the queues of ports"})
-            next(iter(self._database.idl.tables["Open_vSwitch"].rows.values())).increment("next_cfg")
-
-        outcome = self._database.transact(build)
-        self._confirm_cfg = outcome.next_cfg or self._confirm_cfg
-        if outcome.error is None and self.wait_applied(CALL_SECONDS):
+        index = IndexRowsCommand(self._api, self._snapshot_for_writing, ())
+        refusal = self._commit([index, ClearQueuesCommand(index, [change.key.name for change in holding])])
+        if refusal is None and self.wait_applied(CALL_SECONDS):
             return []
         return [
             Failure(one, f"Open vSwitch has not deleted the queues of port '{one.key.name}'")
@@ -159,7 +173,9 @@ class OvsdbDriver:
         snapshot = self._current()
         numbering = Numbering(snapshot.observed.ofports)
         new = (
-            change for change in in_order(changes) if change.kind is Kind.PORT and change.action is Action.ADD
+            change
+            for change in _in_order(changes)
+            if change.kind is Kind.PORT and change.action is Action.ADD
         )
         return {
             change.key: numbering.give(change.key, change.desired.owner)
@@ -210,8 +226,7 @@ class OvsdbDriver:
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
         """Give NAT's timeouts to exactly these zones of each datapath. Raises Unreachable and ApplyError."""
-        with self._identity.shown():
-            return set_zone_timeouts(self._database.remote, zones)
+        return set_zone_timeouts(self._database.remote, zones, self._pki_dir)
 
     def close(self) -> None:
         """End the connection and its thread."""
@@ -224,7 +239,7 @@ class OvsdbDriver:
         """
         self._database.require_contact()
         with self._database.lock:
-            root = next(iter(self._database.idl.tables["Open_vSwitch"].rows.values()), None)
+            root = root_row(self._api.tables)
             # A recreated database counts from 0 again, so the awaited number may exceed its next_cfg.
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
@@ -244,26 +259,37 @@ class OvsdbDriver:
             self._snapshot = self._reader.snapshot(self._database.idl.tables, seqno)
         return self._snapshot
 
-    def _transact(self, changes: Sequence[Change]) -> tuple[list[Failure], TransactionResult]:
-        writer: ChangeWriter | None = None
+    def _snapshot_for_writing(self) -> Snapshot:
+        """Return the current snapshot of the locked replica. Raises Unreachable if the database is empty."""
+        if root_row(self._api.tables) is None:
+            raise Unreachable(
+                f"Open vSwitch's database at {self._database.remote} is empty",
+                "start ovs-vswitchd once, or run 'ovs-vsctl --no-wait init'",
+            )
+        return self._refresh()
 
-        def build(transaction: Any) -> None:
-            nonlocal writer
-            if not self._database.idl.tables["Open_vSwitch"].rows:
-                raise Unreachable(
-                    f"Open vSwitch's database at {self._database.remote} is empty",
-                    "start ovs-vswitchd once, or run 'ovs-vsctl --no-wait init'",
-                )
-            writer = ChangeWriter(transaction, self._database.idl.tables, self._refresh())
-            writer.write(changes)
-
+    def _transact(self, changes: Sequence[Change]) -> tuple[list[Failure], TransactionRefused | None]:
+        """Write the changes in one transaction. Return the refusals of the commands and of the database."""
+        index = IndexRowsCommand(self._api, self._snapshot_for_writing, changes)
+        commands = [_COMMANDS[change.action, change.kind](index, change) for change in changes]
         started, succeeded = time.monotonic(), False
         try:
-            outcome = self._database.transact(build)
-            succeeded = outcome.error is None
+            refusal = self._commit([index, *commands, DeleteUnusedQosCommand(index)])
+            succeeded = refusal is None
         finally:
             self._on_transaction(time.monotonic() - started, succeeded)
-        return (writer.refused if writer else []), outcome
+        return [command.result for command in commands if command.result is not None], refusal
+
+    def _commit(self, commands: Sequence[Command]) -> TransactionRefused | None:
+        """Commit the commands, and record the confirmation that `wait_applied` has to wait for."""
+        next_cfg = IncrementNextCfgCommand(self._api)
+        try:
+            self._database.commit([*commands, next_cfg])
+        except TransactionRefused as refusal:
+            return refusal
+        if next_cfg.result is not None:
+            self._confirm_cfg = next_cfg.result
+        return None
 
 
 def _may_leave_queues(change: Change) -> bool:
@@ -280,13 +306,12 @@ def _may_leave_queues(change: Change) -> bool:
     return changed and (wanted is None or wanted.queues is None)
 
 
-def _one_row(error: str) -> bool:
-    return json.loads(error).get("error") in _ONE_ROW_ERRORS
+def _in_order(changes: Sequence[Change]) -> list[Change]:
+    """Sort the changes into the order in which a transaction writes them."""
+    return sorted(changes, key=lambda change: _ORDER.index(_COMMANDS[change.action, change.kind]))
 
 
-def _reason(error: str) -> str:
-    """OVSDB's error object as one line (RFC 7047 section 3.1)."""
-    answer = json.loads(error)
-    details = answer.get("details")
-    reason = f"{answer.get('error')}: {details}" if details else answer.get("error")
+def _reason(refusal: TransactionRefused) -> str:
+    """Describe the database's error in one line."""
+    reason = f"{refusal.error}: {refusal.details}" if refusal.details else refusal.error
     return f"Open vSwitch's database refused the change: {reason}"

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Any
 from uuid import UUID
 
 from vswitchctl.drivers.ovsdb.bonds import bond_state, parse_bond, without_link
+from vswitchctl.drivers.ovsdb.bridge_settings import (
+    MAC_AGEING,
+    bridge_drift,
+)
 from vswitchctl.drivers.ovsdb.port_qos import mark, only, parse_queues, qos_drift
+from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
+    BFD,
+    HEARTBEAT,
+    parse_tunnel,
+    port_options,
+    tunnel_down,
+)
 from vswitchctl.drivers.ovsdb.vifs import parse_vif, vlan_words
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.resources import (
@@ -21,69 +31,9 @@ from vswitchctl.model.state.resources import (
     OvsState,
     Owner,
     PortKey,
-    TunnelSpec,
     carries_bond,
     carries_tunnels,
 )
-from vswitchctl.time_scale import scaled
-
-OPENFLOW: Final = "OpenFlow14"
-"""The protocol version of our sessions, which a bridge's `protocols` must include."""
-
-
-def datapath_id(owner: Owner, bridge: str) -> str:
-    """A stable datapath id, 16 hexadecimal digits.
-
-    By default it follows the lowest MAC address among the ports, and every change of it makes ovs-vswitchd
-    drop the bridge's OpenFlow connections (ofproto_set_datapath_id). An underlay's id does not depend on its
-    owner, which changes with the topologies that share it.
-    """
-    scope = "underlay" if carries_tunnels(owner) else owner.text
-    return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
-
-
-def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
-    """The managed keys of Bridge.other_config; all others are the user's."""
-    config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
-    # The bridge of a bond passes on what any other uplink would, BPDUs too.
-    return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
-
-
-MAC_AGEING: Final = "mac-aging-time"
-"""Bridge.other_config: seconds; managed where a bridge `carries_bond`."""
-
-
-_BFD_MS: Final = f"{scaled(300):.0f}"
-BFD: Final = {"enable": "true", "min_rx": _BFD_MS, "min_tx": _BFD_MS}
-"""Interface.bfd of a tunnel, ovs-vswitchd.conf.db(5): milliseconds. Three missed packets are a failure (RFC
-5880 section 6.8.4, a detection multiplier of 3), so it is detected within a second."""
-
-
-HEARTBEAT: Final = {"cfm_extended": "true", "cfm_interval": f"{scaled(100):.0f}"}
-"""Interface.other_config of a port with heartbeats, ovs-vswitchd.conf.db(5): milliseconds. Open vSwitch
-checks every 3.5 intervals what it has heard, so a host that falls silent is missed after 350 to 700 ms.
-Extended CCMs go to an address of Nicira's, and so past other uses of 802.1ag on the LAN."""
-
-
-def _down(status: Mapping[str, str]) -> bool | None:
-    """See `ObservedOvs.down`, by Interface.bfd_status; None for a tunnel that works, and other ports."""
-    return status.get("flap_count", "0") != "0" if status.get("forwarding") == "false" else None
-
-
-def port_options(spec: OvsPortSpec) -> dict[str, str]:
-    """Interface.options of a patch or a tunnel, ovs-vswitchd.conf.db(5). The flows give a tunnel's key."""
-    if spec.tunnel is not None:
-        local, remote, port = spec.tunnel
-        return {"local_ip": local, "remote_ip": remote, "dst_port": str(port), "key": "flow"}
-    return {"peer": spec.peer} if spec.peer is not None else {}
-
-
-def _parse_tunnel(options: Mapping[str, str]) -> TunnelSpec | None:
-    """The tunnel in Interface.options; None for other ports, and for invalid options, which are drift."""
-    try:
-        return TunnelSpec(options["local_ip"], options["remote_ip"], int(options["dst_port"]))
-    except (KeyError, ValueError):
-        return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,30 +92,11 @@ class Snapshot:
     system_datapath: bool
 
 
-def _flags(row: Any, *columns: str) -> Iterator[str]:
-    return (column for column in columns if getattr(row, column))
-
-
-def _bridge_drift(row: Any, owner: Owner, name: str) -> Iterator[str]:
-    fail_mode = only(row.fail_mode)
-    if fail_mode != "secure":
-        yield f"fail_mode={fail_mode or ''}"
-    if len(row.controller) > 1:
-        yield "another controller is set"
-    if row.protocols and OPENFLOW not in row.protocols:
-        yield f"protocols without {OPENFLOW}"
-    yield from _flags(row, "stp_enable", "rstp_enable", "mcast_snooping_enable")
-    config = row.other_config
-    for key, value in bridge_config(owner, name).items():
-        if config.get(key) != value:
-            yield f"other_config:{key}={config.get(key, '')}"
-
-
 def _parse_bridge(row: Any) -> BridgeRow:
     name, owner = row.name, mark(row)
     if owner is None:
         return BridgeRow(name, None)
-    drift = ", ".join(_bridge_drift(row, owner, name))
+    drift = ", ".join(bridge_drift(row, owner, name))
     hwaddr = row.other_config.get("hwaddr", "") if carries_tunnels(owner) else ""
     listens = "".join(controller.target for controller in row.controller[:1])
     ageing = row.other_config.get(MAC_AGEING, "") if carries_bond(owner, name) else ""
@@ -209,7 +140,7 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
         spec = OvsPortSpec(
             *(owner, first.type, options.get("peer")),
             vif=parse_vif(first.external_ids),
-            tunnel=_parse_tunnel(options),
+            tunnel=parse_tunnel(options),
             queues=parse_queues(row, owner),
             heartbeat=only(first.cfm_mpid),
             bond=parse_bond(row, interfaces),
@@ -222,7 +153,7 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
     number = ofport if ofport > 0 else None
     bond = None if spec is None or spec.bond is None else bond_state(row, interfaces, spec.bond)
     heard = frozenset(first.cfm_remote_mpids) if first.cfm_mpid else None
-    down = _down(first.bfd_status)
+    down = tunnel_down(first.bfd_status)
     if spec is not None and not spec.type and spec.vif is None:
         down = without_link(interfaces)
     return PortRow(row.name, spec, number, error, names, foreign_qos, vlan, down, heard, bond)

@@ -17,6 +17,10 @@ def _references(table: str, least: int = 0, most: int | str = "unlimited") -> di
     return _set({"type": "uuid", "refTable": table}, least, most)
 
 
+def _map(key: str, value: object) -> dict[str, Any]:
+    return {"type": {"key": key, "value": value, "min": 0, "max": "unlimited"}}
+
+
 def _all(kind: dict[str, Any], *columns: str) -> dict[str, Any]:
     return dict.fromkeys(columns, kind)
 
@@ -78,10 +82,30 @@ Defined here rather than fetched, so that a daemon that starts before Open vSwit
 """
 
 
-def idl_schema() -> dict[str, Any]:
+TIMEOUTS_SCHEMA: Final[dict[str, Any]] = {
+    "name": "Open_vSwitch",
+    "tables": {
+        "Open_vSwitch": {
+            "datapaths": _map("string", {"type": "uuid", "refTable": "Datapath"}),
+            **_all({"type": "integer"}, "next_cfg", "cur_cfg"),
+        },
+        "Bridge": {"datapath_type": _STRING},
+        "Datapath": {
+            "ct_zones": _map("integer", {"type": "uuid", "refTable": "CT_Zone"}),
+            "external_ids": _MAP,
+        },
+        "CT_Zone": {"timeout_policy": _references("CT_Timeout_Policy", 0, 1), "external_ids": _MAP},
+        "CT_Timeout_Policy": {"timeouts": _map("string", "integer"), "external_ids": _MAP},
+    },
+}
+"""The columns for conntrack timeouts. They are not in SCHEMA, because a remote switch may lack them."""
+
+
+def idl_schema(schema: dict[str, Any] = SCHEMA) -> dict[str, Any]:
+    """Return the schema in the format of RFC 7047 section 3.2."""
     # ovsdb-server garbage-collects unreferenced rows, except in these root tables.
     tables = {
         name: {"columns": columns, "isRoot": name in ("Open_vSwitch", "QoS", "Queue")}
-        for name, columns in SCHEMA["tables"].items()
+        for name, columns in schema["tables"].items()
     }
-    return {"name": SCHEMA["name"], "version": "8.0.0", "tables": tables}
+    return {"name": schema["name"], "version": "8.0.0", "tables": tables}

@@ -1,4 +1,4 @@
-"""Read or change tables of an OVSDB database once, for work that is too rare to justify a replica."""
+"""Read tables of an OVSDB database once, for work that is too rare to justify a replica."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
-from vswitchctl.errors import ApplyError, Unreachable
+from vswitchctl.errors import Unreachable
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(10.0)
@@ -32,16 +32,6 @@ def select(
             raise Unreachable(f"the database at {remote} refused a query of table {table}: {answer}")
         rows[table] = [{name: _value(value) for name, value in row.items()} for row in answer["rows"]]
     return rows
-
-
-def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]) -> None:
-    """Run the operations, if there are any, in one transaction. Raises Unreachable and ApplyError."""
-    results = _call(remote, "transact", [database, *operations], SECONDS) if operations else ()
-    for result in results:
-        if result and "error" in result:
-            raise ApplyError(
-                f"the database at {remote} refused a change: {result.get('details') or result['error']}"
-            )
 
 
 class Served(NamedTuple):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
@@ -14,7 +14,8 @@ from ovs.db import idl
 
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.place import start_remedy
-from vswitchctl.drivers.ovsdb.replica_schema import idl_schema
+from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA, idl_schema
+from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.settings import UNIX, answers
@@ -38,11 +39,17 @@ class _Idl(ReplicaIdl):
     Its data is limited to MAX_BYTES, and an invalid message ends only the connection.
     """
 
-    def __init__(self, locate: Callable[[], str], on_row: Callable[[UUID], None], identity: Identity) -> None:
+    def __init__(
+        self,
+        locate: Callable[[], str],
+        on_row: Callable[[UUID], None],
+        identity: Identity,
+        schema: dict[str, Any],
+    ) -> None:
         remote = locate()
         self._far = not remote.startswith(UNIX)
-        schema = idl.SchemaHelper(None, idl_schema())
-        super().__init__(remote, schema, identity, max_bytes=MAX_BYTES if self._far else 0)
+        helper = idl.SchemaHelper(None, idl_schema(schema))
+        super().__init__(remote, helper, identity, max_bytes=MAX_BYTES if self._far else 0)
         self._session.locate = locate
         self._on_row = on_row
 
@@ -69,19 +76,13 @@ class _Idl(ReplicaIdl):
         self._on_row(row.uuid)
 
 
-@dataclass(frozen=True, slots=True)
-class TransactionResult:
-    """The result of a transaction. error: the database's answer, a JSON text, where it refused.
+class TransactionRefused(Exception):
+    """The database replied to a transaction with an error object (RFC 7047 section 3.1)."""
 
-    next_cfg: the configuration number that ovs-vswitchd confirms in cur_cfg; None where nothing changed.
-    """
-
-    error: str | None
-    next_cfg: int | None
-
-
-class _Refused(Exception):
-    """The database's answer to a transaction, a JSON text."""
+    def __init__(self, reply: str) -> None:
+        super().__init__(reply)
+        fields = json.loads(reply)
+        self.error, self.details = fields.get("error"), fields.get("details")
 
 
 class SwitchDatabase(Client):
@@ -92,7 +93,7 @@ class SwitchDatabase(Client):
     timeout: seconds that one call may take before it raises Unreachable.
     """
 
-    patient = False
+    waits_for_reconnect = False
 
     def __init__(
         self,
@@ -101,12 +102,13 @@ class SwitchDatabase(Client):
         on_row: Callable[[UUID], None],
         timeout: float,
         identity: Identity,
+        schema: dict[str, Any] = SCHEMA,
     ) -> None:
         self._locate: Callable[[], str] = remote if callable(remote) else lambda: remote
         self._on_change = on_change
         self._seen = 0, False
         self._first_contact_until = time.monotonic() + CONTACT_SECONDS
-        super().__init__(_Idl(self._locate, on_row, identity), timeout, "Open vSwitch's database")
+        super().__init__(_Idl(self._locate, on_row, identity, schema), timeout, "Open vSwitch's database")
         self.start()
 
     @property
@@ -140,24 +142,19 @@ class SwitchDatabase(Client):
             if not self.updated.wait_for(lambda: self.idl.in_step, max(patience, 0.0)):
                 raise self.unreachable()
 
-    def transact(self, build: Callable[[Any], None]) -> TransactionResult:
-        """Run one transaction. `build(transaction)` sets rows; a retry calls it again with current rows.
+    def commit(self, commands: Iterable[Command]) -> None:
+        """Run the commands in one transaction. Raises TransactionRefused.
 
-        Raises Unreachable where the server is gone or silent; the transaction may have been committed or not.
+        Raises Unreachable if the server is gone or silent. The transaction may then have been committed.
         """
         self.require_contact()
-        try:
-            done = self.write(build, self.timeout)
-        except _Refused as refused:
-            return TransactionResult(str(refused), None)
-        return TransactionResult(
-            None, done.get_increment_new_value() if done.commit() == done.SUCCESS else None
-        )
+        with DatabaseApi(self).transaction() as transaction:
+            transaction.extend(commands)
 
     def refusal(self, txn: Any) -> VswitchctlError:
         if txn.commit() == txn.TRY_AGAIN:
             return self.unreachable()
-        raise _Refused(txn.get_error())
+        raise TransactionRefused(txn.get_error())
 
     def wait_past(self, seqno: int, deadline: float) -> bool:
         """Sleep until the replica differs from `seqno` or is lost; False after the (monotonic) deadline."""

@@ -1,70 +1,95 @@
 """Assigns a timeout policy to conntrack zones in Open vSwitch's database.
 
-The tables Datapath, CT_Zone and CT_Timeout_Policy are described in ovs-vswitchd.conf.db(5). They are not in
-the replica, because remote switches share the replica's schema and may lack these tables.
+The tables Datapath, CT_Zone and CT_Timeout_Policy are described in ovs-vswitchd.conf.db(5). Each call reads
+these tables into a small replica of its own, because remote switches share the schema of the main replica and
+may lack the tables.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Set
-from typing import Any, Final
+from contextlib import closing
+from pathlib import Path
+from typing import Final
 
-from vswitchctl.drivers.ovsdb.select import Row, select, transact
+from ovsdbapp.backend.ovs_idl.idlutils import RowNotFound
+
+from vswitchctl.drivers.ovsdb.commands import (
+    IncrementNextCfgCommand,
+    root_row,
+)
+from vswitchctl.drivers.ovsdb.port_qos import only
+from vswitchctl.drivers.ovsdb.replica_schema import TIMEOUTS_SCHEMA
+from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
+from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
+from vswitchctl.drivers.ovsidl import Identity
+from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
+from vswitchctl.time_scale import scaled
 
 MARK: Final = "vswitchctl-timeouts"
 """This key in external_ids is the ownership mark. The rows serve all topologies of the host."""
 
-_DATABASE: Final = "Open_vSwitch"
+WRITE_TIMEOUT: Final = scaled(10.0)
+
 _TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UDP_TIMEOUT)
-_COLUMNS: Final = {
-    "Open_vSwitch": ("_uuid", "datapaths", "cur_cfg", "next_cfg"),
-    "Bridge": ("_uuid", "datapath_type"),
-    "Datapath": ("_uuid", "ct_zones", "external_ids"),
-    "CT_Zone": ("_uuid", "timeout_policy", "external_ids"),
-    "CT_Timeout_Policy": ("_uuid", "timeouts", "external_ids"),
-}
-
-_Operation = dict[str, Any]
-_Tables = Mapping[str, Mapping[str, Row]]
 
 
-def set_zone_timeouts(remote: str, zones: Mapping[str, Set[int]]) -> TimeoutResult:
+def set_zone_timeouts(
+    remote: str, zones: Mapping[str, Set[int]], pki_dir: Path | None = None
+) -> TimeoutResult:
     """Give the policy to exactly these zones of each datapath type. Raises Unreachable and ApplyError."""
-    tables = {
-        table: {row["_uuid"]: row for row in rows}
-        for table, rows in select(remote, _DATABASE, _COLUMNS).items()
-    }
+    database = SwitchDatabase(remote, None, lambda _: None, WRITE_TIMEOUT, Identity(pki_dir), TIMEOUTS_SCHEMA)
+    with closing(database):
+        database.require_contact()
+        with database.lock:
+            transactions, result = _plan_transactions(DatabaseApi(database), zones)
+        try:
+            for commands in filter(None, transactions):
+                database.commit(commands)
+        except TransactionRefused as refusal:
+            reason = refusal.details or refusal.error
+            raise ApplyError(f"the database at {remote} refused a change: {reason}") from refusal
+        except RowNotFound:  # Another program has just deleted a row, so the caller has to try again.
+            return TimeoutResult(False, result.foreign_zones)
+    return result
+
+
+def _plan_transactions(
+    api: DatabaseApi, zones: Mapping[str, Set[int]]
+) -> tuple[list[list[Command]], TimeoutResult]:
+    """Return the commands for each datapath, and the result that holds after they are committed."""
+    transactions = []
     complete, foreign_zones = True, frozenset[int]()
-    for root in tables["Open_vSwitch"].values():
-        for kind in zones.keys() | root["datapaths"].keys():
-            datapath = _Datapath(kind, tables, tables["Datapath"].get(root["datapaths"].get(kind)))
-            requested = frozenset(zones.get(kind, ()) if datapath.bridges else ())
-            foreign_zones |= requested & datapath.foreign_zones
-            wanted = requested - datapath.foreign_zones
-            if not wanted or datapath.has_lost_policy():
-                transact(remote, _DATABASE, list(datapath.clear()))
-                complete &= not wanted
-            elif datapath.own_zones or root["cur_cfg"] >= root["next_cfg"]:
-                transact(remote, _DATABASE, list(datapath.assign(wanted)))
-            else:
-                complete = False
-    return TimeoutResult(complete, foreign_zones)
+    root = root_row(api.tables)
+    for kind in zones.keys() | root.datapaths.keys() if root else ():
+        datapath = _Datapath(api, kind)
+        requested = frozenset(zones.get(kind, ()) if datapath.bridges else ())
+        foreign_zones |= requested & datapath.foreign_zones
+        wanted = requested - datapath.foreign_zones
+        if not wanted or datapath.has_lost_policy():
+            transactions.append(list(datapath.clear()))
+            complete &= not wanted
+        elif datapath.own_zones or root.cur_cfg >= root.next_cfg:
+            transactions.append(list(datapath.assign(wanted)))
+        else:
+            complete = False
+    return transactions, TimeoutResult(complete, foreign_zones)
 
 
 class _Datapath:
-    """The rows of one datapath type, and the operations that change them (RFC 7047 section 5.2)."""
+    """The rows of one datapath type, and the ovsdbapp commands that change them."""
 
-    def __init__(self, kind: str, tables: _Tables, row: Row | None) -> None:
-        self._kind, self._row = kind, row
-        self.bridges = {
-            uuid for uuid, bridge in tables["Bridge"].items() if (bridge["datapath_type"] or "system") == kind
-        }
-        zones = {zone: tables["CT_Zone"][uuid] for zone, uuid in (row["ct_zones"] if row else {}).items()}
-        self.own_zones = {zone for zone in zones if MARK in zones[zone]["external_ids"]}
+    def __init__(self, api: DatabaseApi, kind: str) -> None:
+        self._api, self._kind, self._root = api, kind, root_row(api.tables)
+        self._row = self._root.datapaths.get(kind)
+        bridges = api.tables["Bridge"].rows.values()
+        self.bridges = {str(bridge.uuid) for bridge in bridges if (bridge.datapath_type or "system") == kind}
+        zones = self._row.ct_zones if self._row else {}
+        self.own_zones = {zone for zone in zones if MARK in zones[zone].external_ids}
         self.foreign_zones = zones.keys() - self.own_zones
-        policies = {zones[zone]["timeout_policy"] or "" for zone in self.own_zones}
-        self._policy = tables["CT_Timeout_Policy"].get(policies.pop()) if len(policies) == 1 else None
+        policies = {only(zones[zone].timeout_policy) for zone in self.own_zones}
+        self._policy = policies.pop() if len(policies) == 1 else None
 
     def has_lost_policy(self) -> bool:
         """Check whether the zones must be deleted and added again before they have the policy.
@@ -72,60 +97,41 @@ class _Datapath:
         ovs-vswitchd forgets the policies with the last bridge of a datapath, and does not apply unchanged
         rows again (ct_zones_reconfigure in vswitchd/bridge.c). The policy's mark therefore lists the bridges.
         """
-        mark = self._policy["external_ids"].get(MARK, "") if self._policy else ""
+        mark = self._policy.external_ids.get(MARK, "") if self._policy else ""
         return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
 
-    def clear(self) -> Iterator[_Operation]:
+    def clear(self) -> Iterator[Command]:
         """Delete all rows that have the ownership mark."""
-        if self._row and MARK in self._row["external_ids"] and not self.foreign_zones:
-            yield _mutate("Open_vSwitch", [], "datapaths", "delete", ["set", [self._kind]])
+        if self._row and MARK in self._row.external_ids and not self.foreign_zones:
+            yield self._api.db_remove("Open_vSwitch", self._root.uuid, "datapaths", self._kind)
         elif self._row and self.own_zones:
-            yield _mutate("Datapath", _where(self._row), "ct_zones", "delete", ["set", list(self.own_zones)])
+            yield self._api.db_remove("Datapath", self._row.uuid, "ct_zones", *self.own_zones)
         if self.own_zones:
-            yield _mutate("Open_vSwitch", [], "next_cfg", "+=", 1)
+            yield IncrementNextCfgCommand(self._api)
 
-    def assign(self, zones: Set[int]) -> Iterator[_Operation]:
-        """Give the policy to these zones, and take it from all other zones."""
-        policy: dict[str, Mapping[str, Any]] = {
-            "timeouts": _TIMEOUTS,
-            "external_ids": {MARK: " ".join(sorted(self.bridges))},
-        }
-        columns = {column: _map(value) for column, value in policy.items()}
-        if self._policy is None:
-            yield _insert("CT_Timeout_Policy", "policy", **columns)
-        elif any(self._policy[column] != value for column, value in policy.items()):
-            yield {
-                "op": "update",
-                "table": "CT_Timeout_Policy",
-                "where": _where(self._policy),
-                "row": columns,
-            }
-        reference = ["uuid", self._policy["_uuid"]] if self._policy else ["named-uuid", "policy"]
-        mark, new_zones = _map({MARK: "nat"}), zones - self.own_zones
-        for zone in new_zones:
-            yield _insert("CT_Zone", f"zone{zone}", timeout_policy=reference, external_ids=mark)
-        added = _map({zone: ["named-uuid", f"zone{zone}"] for zone in new_zones})
+    def assign(self, zones: Set[int]) -> Iterator[Command]:
+        """Give the policy to these zones, and remove it from all other zones."""
+        api, policy, mark = self._api, self._policy, {MARK: "nat"}
+        columns = {"timeouts": _TIMEOUTS, "external_ids": {MARK: " ".join(sorted(self.bridges))}}
+        if policy is None:
+            policy = api.db_create("CT_Timeout_Policy", **columns)
+            yield policy
+        elif any(getattr(policy, column) != value for column, value in columns.items()):
+            # db_set alone would keep the other keys of a map.
+            yield from (api.db_clear("CT_Timeout_Policy", policy.uuid, column) for column in columns)
+            yield api.db_set("CT_Timeout_Policy", policy.uuid, **columns)
         if self._row is None:
-            yield _insert("Datapath", "datapath", ct_zones=added, external_ids=mark)
-            entry = _map({self._kind: ["named-uuid", "datapath"]})
-            yield _mutate("Open_vSwitch", [], "datapaths", "insert", entry)
-        elif zones != self.own_zones:
-            removed = ["set", list(self.own_zones - zones)]
-            yield _mutate("Datapath", _where(self._row), "ct_zones", "delete", removed)
-            yield _mutate("Datapath", _where(self._row), "ct_zones", "insert", added)
-
-
-def _insert(table: str, name: str, **columns: Any) -> _Operation:
-    return {"op": "insert", "table": table, "uuid-name": name, "row": columns}
-
-
-def _mutate(table: str, where: list[Any], column: str, mutator: str, value: Any) -> _Operation:
-    return {"op": "mutate", "table": table, "where": where, "mutations": [[column, mutator, value]]}
-
-
-def _where(row: Row) -> list[Any]:
-    return [["_uuid", "==", ["uuid", row["_uuid"]]]]
-
-
-def _map(values: Mapping[Any, Any]) -> list[Any]:
-    return ["map", [[key, value] for key, value in values.items()]]
+            datapath = api.db_create("Datapath", external_ids=mark)
+            yield datapath
+            yield api.db_add("Open_vSwitch", self._root.uuid, "datapaths", {self._kind: datapath})
+        else:
+            datapath = self._row.uuid
+        new_zones = {
+            zone: api.db_create("CT_Zone", timeout_policy=policy, external_ids=mark)
+            for zone in zones - self.own_zones
+        }
+        if new_zones:
+            yield from new_zones.values()
+            yield api.db_add("Datapath", datapath, "ct_zones", new_zones)
+        if unwanted_zones := self.own_zones - zones:
+            yield api.db_remove("Datapath", datapath, "ct_zones", *unwanted_zones)

@@ -1,0 +1,96 @@
+"""The ovsdbapp commands that create, correct and delete bridges."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from vswitchctl.drivers.ovsdb.bridge_settings import (
+    DISABLED_FEATURES,
+    MAC_AGEING,
+    OPENFLOW,
+    bridge_config,
+)
+from vswitchctl.drivers.ovsdb.commands import (
+    ChangeCommand,
+    RowIndex,
+)
+from vswitchctl.drivers.ovsdb.port_qos import mark
+from vswitchctl.errors import Conflict
+from vswitchctl.model.state.resources import (
+    OWNER_KEY,
+    OvsBridgeSpec,
+    carries_bond,
+    carries_tunnels,
+)
+
+
+class DeleteBridgeCommand(ChangeCommand):
+    """Deletes a managed bridge with its ports, unless another program owns one of the ports."""
+
+    def write(self, rows: RowIndex, name: str) -> None:
+        row = rows.bridges.get(name)
+        if row is None:
+            return
+        self.require_owned(row, f"bridge '{name}'")
+        row.verify("ports")
+        ports = [(port, port_row) for port, (port_row, bridge) in rows.ports.items() if bridge is row]
+        foreign = sorted(port for port, port_row in ports if port != name and mark(port_row) is None)
+        if foreign:
+            raise Conflict(
+                (
+                    f"cannot delete bridge '{name}', because it has ports that vswitchctl does not manage: "
+                    f"{', '.join(foreign)}"
+                ),
+                "move or delete these ports, so that the daemon can delete the bridge",
+            )
+        for port, _ in ports:
+            rows.delete_port(port)
+        rows.root.delvalue("bridges", row)
+        row.delete()
+        del rows.bridges[name]
+
+
+class SetBridgeCommand(ChangeCommand):
+    """Creates a bridge, or corrects the settings of a managed bridge."""
+
+    def write(self, rows: RowIndex, name: str) -> None:
+        spec: OvsBridgeSpec = self.change.desired
+        row = rows.bridges.get(name)
+        if row is None:
+            rows.require_free(name)
+            row = _insert_bridge(rows, name)
+        else:
+            self.require_owned(row, f"bridge '{name}'")
+            row.verify("other_config")
+            self.set_columns(row, **dict.fromkeys(DISABLED_FEATURES, False))
+            if row.protocols and OPENFLOW not in row.protocols:
+                row.protocols = sorted({*row.protocols, OPENFLOW})
+        _set_listener(rows, row, spec.listens)
+        row.datapath_type = spec.datapath_type
+        row.fail_mode = ["secure"]
+        row.external_ids = {**row.external_ids, OWNER_KEY: spec.owner.text}
+        row.other_config = {**row.other_config, **bridge_config(spec.owner, name)}
+        if carries_bond(spec.owner, name):
+            row.other_config = {**row.other_config, MAC_AGEING: str(spec.mac_ageing)}
+        if carries_tunnels(spec.owner):
+            row.other_config = {**row.other_config, "hwaddr": spec.hwaddr}
+
+
+def _set_listener(rows: RowIndex, bridge: Any, target: str) -> None:
+    """Remove all controllers except the listener for a remote daemon, which is added if it is missing."""
+    listeners = [controller for controller in bridge.controller if controller.target == target]
+    if target and not listeners:
+        listeners = [rows.insert("Controller", target=target)]
+    bridge.controller = listeners[:1]
+
+
+def _insert_bridge(rows: RowIndex, name: str) -> Any:
+    """Add a bridge with its local port, and return the bridge's row."""
+    interface = rows.insert_interface(name)
+    interface.type = "internal"
+    port = rows.insert("Port", name=name, interfaces=[interface], qos=[])
+    bridge = rows.insert("Bridge", name=name, ports=[port], external_ids={}, other_config={}, controller=[])
+    rows.root.addvalue("bridges", bridge)
+    rows.bridges[name] = bridge
+    rows.ports[name] = (port, bridge)
+    return bridge

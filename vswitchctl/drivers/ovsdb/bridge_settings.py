@@ -1,0 +1,57 @@
+"""Defines the settings of a managed bridge, such as its datapath ID and fail mode, and detects drift."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Any, Final
+
+from vswitchctl.drivers.ovsdb.port_qos import only
+from vswitchctl.model.state.resources import (
+    Owner,
+    carries_bond,
+    carries_tunnels,
+)
+
+DISABLED_FEATURES: Final = ("stp_enable", "rstp_enable", "mcast_snooping_enable")
+
+OPENFLOW: Final = "OpenFlow14"
+"""The protocol version of our sessions, which a bridge's `protocols` must include."""
+
+
+def datapath_id(owner: Owner, bridge: str) -> str:
+    """A stable datapath id, 16 hexadecimal digits.
+
+    By default it follows the lowest MAC address among the ports, and every change of it makes ovs-vswitchd
+    drop the bridge's OpenFlow connections (ofproto_set_datapath_id). An underlay's id does not depend on its
+    owner, which changes with the topologies that share it.
+    """
+    scope = "underlay" if carries_tunnels(owner) else owner.text
+    return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
+
+
+def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
+    """The managed keys of Bridge.other_config; all others are the user's."""
+    config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
+    # The bridge of a bond passes on what any other uplink would, BPDUs too.
+    return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
+
+
+MAC_AGEING: Final = "mac-aging-time"
+"""Bridge.other_config: seconds; managed where a bridge `carries_bond`."""
+
+
+def bridge_drift(row: Any, owner: Owner, name: str) -> Iterator[str]:
+    """Describe each managed setting of a bridge that has the wrong value."""
+    fail_mode = only(row.fail_mode)
+    if fail_mode != "secure":
+        yield f"fail_mode={fail_mode or ''}"
+    if len(row.controller) > 1:
+        yield "another controller is set"
+    if row.protocols and OPENFLOW not in row.protocols:
+        yield f"protocols without {OPENFLOW}"
+    yield from (column for column in DISABLED_FEATURES if getattr(row, column))
+    config = row.other_config
+    for key, value in bridge_config(owner, name).items():
+        if config.get(key) != value:
+            yield f"other_config:{key}={config.get(key, '')}"

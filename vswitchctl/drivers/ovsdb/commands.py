@@ -1,0 +1,153 @@
+"""The parts that the commands for bridges and ports share: an index of rows, and the ownership checks.
+
+ovsdbapp's own commands for bridges and ports do not check who owns a row. They also search the tables for
+each name, so the cost of a transaction would grow with the square of its ports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from vswitchctl.drivers.ovsdb.observed_state import Snapshot
+from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.drivers.ovsdb.port_qos import QosWriter, mark
+from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
+from vswitchctl.errors import Conflict, VswitchctlError
+from vswitchctl.model.state.changes import Action, Change, Failure, Kind
+from vswitchctl.model.state.resources import (
+    OvsPortSpec,
+    PortKey,
+)
+
+
+class RowIndex:
+    """The bridges, ports and interfaces by name, including the changes of the transaction so far."""
+
+    def __init__(self, txn: Any, tables: Any, snapshot: Snapshot, changes: Sequence[Change]) -> None:
+        self._txn, self._tables = txn, tables
+        self.root = root_row(tables)
+        self.bridges = dict(snapshot.bridges)
+        self.ports = dict(snapshot.ports)
+        self.interfaces = set(snapshot.interfaces) - _released_bond_members(changes)
+        self.bridges_to_delete = {
+            change.key for change in changes if change.kind is Kind.BRIDGE and change.action is Action.REMOVE
+        }
+        self.qos = QosWriter(txn, tables, snapshot.marked_qos)
+        self.numbering = Numbering(snapshot.observed.ofports)
+
+    def insert(self, table: str, **columns: Any) -> Any:
+        """Add a row to the transaction. A column of the new row can be read only after it has been set."""
+        row = self._txn.insert(self._tables[table])
+        Command.set_columns(row, **columns)
+        return row
+
+    def insert_interface(self, name: str) -> Any:
+        self.interfaces.add(name)
+        return self.insert("Interface", name=name, external_ids={})
+
+    def delete_port(self, name: str) -> None:
+        """Delete a port that no bridge will refer to, and release its name and its interfaces' names."""
+        port, _ = self.ports.pop(name)
+        self.interfaces.difference_update(interface.name for interface in port.interfaces)
+        if port.qos:
+            # The database checks references before it garbage-collects the port. A remaining reference would
+            # prevent the deletion of the QoS row in the same transaction.
+            port.qos = []
+        else:
+            port.delete()
+
+    def require_free(self, name: str) -> None:
+        """Raise Conflict if any port or interface has this name, including local ports and bond members."""
+        if name in self.ports or name in self.interfaces:
+            raise not_managed(f"port or interface '{name}'")
+
+
+class IndexRowsCommand(Command):
+    """Begins each attempt of a transaction. Its result is the `RowIndex` that the later commands use."""
+
+    def __init__(
+        self, api: DatabaseApi, read_snapshot: Callable[[], Snapshot], changes: Sequence[Change]
+    ) -> None:
+        super().__init__(api)
+        self._read_snapshot, self._changes = read_snapshot, changes
+
+    def run_idl(self, txn: Any) -> None:
+        self.result = RowIndex(txn, self.api.tables, self._read_snapshot(), self._changes)
+
+
+class ChangeCommand(Command):
+    """Writes one change. The result is a `Failure` if the command refuses the change, and None otherwise.
+
+    A refusal does not abort the transaction. A command verifies the columns that its decision depends on, so
+    that a concurrent edit causes another attempt.
+    """
+
+    def __init__(self, index: IndexRowsCommand, change: Change) -> None:
+        super().__init__(index.api)
+        self._index, self.change = index, change
+
+    def run_idl(self, txn: Any) -> None:
+        self.result: Failure | None = None
+        try:
+            self.write(self._index.result, self.change.key)
+        except VswitchctlError as error:
+            self.result = Failure(self.change, str(error), retryable=True)
+
+    def write(self, rows: RowIndex, key: Any) -> None:
+        """Write the rows of the bridge or port with this key. Raise Conflict to refuse the change."""
+        raise NotImplementedError
+
+    def require_owned(self, row: Any, description: str) -> None:
+        """Raise Conflict unless the row has the observed owner or, as after a retry, the desired owner."""
+        row.verify("external_ids")
+        owner = mark(row)
+        if owner is None:
+            raise not_managed(description)
+        if owner not in {
+            spec.owner for spec in (self.change.desired, self.change.observed) if spec is not None
+        }:
+            raise Conflict(
+                f"{description} belongs to {owner.text}", "rename the object in one of the two topologies"
+            )
+
+
+class IncrementNextCfgCommand(Command):
+    """Requests a confirmation of the transaction from ovs-vswitchd.
+
+    The result is the number that ovs-vswitchd will write to `cur_cfg`, or None if nothing has changed.
+    """
+
+    def run_idl(self, txn: Any) -> None:
+        root_row(self.api.tables).increment("next_cfg")
+
+    def post_commit(self, txn: Any) -> None:
+        self.result = txn.get_increment_new_value()
+
+
+def root_row(tables: Any) -> Any:
+    """Return the only row of the table Open_vSwitch, or None if the database is empty."""
+    return next(iter(tables["Open_vSwitch"].rows.values()), None)
+
+
+def not_managed(description: str) -> Conflict:
+    """Return the error for an object that has no ownership mark."""
+    return Conflict(
+        f"{description} already exists and is not managed by vswitchctl",
+        "choose another name, or delete the existing object yourself",
+    )
+
+
+def interface_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
+    """Return the names of a port's Interface rows."""
+    return (key.name,) if spec.bond is None else spec.bond.members
+
+
+def _released_bond_members(changes: Sequence[Change]) -> set[str]:
+    """Return the devices that leave a remaining bond. Another port may use them in the same transaction."""
+    return {
+        name
+        for change in changes
+        if change.kind is Kind.PORT and change.action is Action.CHANGE and change.observed.bond is not None
+        for name in set(change.observed.bond.members) - {*interface_names(change.key, change.desired)}
+    }

@@ -1,0 +1,165 @@
+"""The ovsdbapp commands that create, correct and delete ports, with their interfaces and QoS rows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from vswitchctl.drivers.ovsdb.bonds import set_bond
+from vswitchctl.drivers.ovsdb.commands import (
+    ChangeCommand,
+    IndexRowsCommand,
+    RowIndex,
+    interface_names,
+    not_managed,
+)
+from vswitchctl.drivers.ovsdb.port_qos import holds_queues, mark, only
+from vswitchctl.drivers.ovsdb.transaction import Command
+from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
+    BFD,
+    HEARTBEAT,
+    port_options,
+)
+from vswitchctl.drivers.ovsdb.vifs import adopt, give_back, set_vif
+from vswitchctl.errors import Conflict
+from vswitchctl.model.state.resources import (
+    OWNER_KEY,
+    OvsPortSpec,
+    PortKey,
+)
+
+
+class DeletePortCommand(ChangeCommand):
+    """Deletes a managed port. A port that libvirt created returns to its former bridge instead."""
+
+    def write(self, rows: RowIndex, key: PortKey) -> None:
+        row, bridge = rows.ports.get(key.name, (None, None))
+        if row is None or bridge is None or bridge is not rows.bridges.get(key.bridge):
+            return
+        self.require_owned(row, f"port '{key.name}'")
+        remaining = {
+            name: other for name, other in rows.bridges.items() if name not in rows.bridges_to_delete
+        }
+        former_bridge = give_back(row, bridge, remaining)
+        if former_bridge is not None:
+            rows.ports[key.name] = (row, former_bridge)
+            return
+        bridge.delvalue("ports", row)
+        rows.delete_port(key.name)
+
+
+class SetPortCommand(ChangeCommand):
+    """Creates a port, corrects a managed port, or adopts the port that libvirt created for a VM."""
+
+    def write(self, rows: RowIndex, key: PortKey) -> None:
+        spec: OvsPortSpec = self.change.desired
+        if key.name not in rows.ports:
+            _insert_port(rows, key, spec)
+            return
+        row, bridge = rows.ports[key.name]
+        if spec.vif is not None and mark(row) is None and key.bridge in rows.bridges:
+            adopt(row, spec, bridge, rows.bridges[key.bridge])
+            bridge = rows.bridges[key.bridge]
+            rows.ports[key.name] = (row, bridge)
+        else:
+            self.require_owned(row, f"port '{key.name}'")
+        if bridge is not rows.bridges.get(key.bridge):
+            raise Conflict(
+                f"port '{key.name}' is on another bridge",
+                "wait until the daemon has removed the port from the other bridge and moved it",
+            )
+        _require_own_qos(row, spec)
+        row.tag, row.trunks, row.vlan_mode = [], [], []
+        rows.qos.set_qos(row, bridge, spec)
+        row.external_ids = {**row.external_ids, OWNER_KEY: spec.owner.text}
+        existing = {interface.name: interface for interface in row.interfaces}
+        interfaces = []
+        for name in interface_names(key, spec):
+            if name in existing:
+                existing[name].verify("external_ids")
+            elif name != key.name:
+                rows.require_free(name)
+            interfaces.append(existing.get(name) or rows.insert_interface(name))
+        if {interface.uuid for interface in row.interfaces} != {interface.uuid for interface in interfaces}:
+            row.interfaces = interfaces
+        set_bond(row, spec.bond)
+        for interface in interfaces:
+            _set_interface(interface, spec)
+
+
+class ClearQueuesCommand(Command):
+    """Clears the QoS of managed ports, so that Open vSwitch deletes the queues of their devices."""
+
+    def __init__(self, index: IndexRowsCommand, names: Sequence[str]) -> None:
+        super().__init__(index.api)
+        self._index, self._names = index, names
+
+    def run_idl(self, txn: Any) -> None:
+        for name in self._names:
+            port, _ = self._index.result.ports.get(name, (None, None))
+            if port is not None and holds_queues(port):
+                self.api.db_clear("Port", port.uuid, "qos").run_idl(txn)
+        # The library skips the increment of next_cfg if a transaction has no other operation (ovs/db/idl.py).
+        txn.add_op({"op": "comment", "comment": "vswitchctl: delete the queues of ports"})
+
+
+class DeleteUnusedQosCommand(Command):
+    """Deletes the managed QoS rows that are unused after the earlier commands of the transaction."""
+
+    def __init__(self, index: IndexRowsCommand) -> None:
+        super().__init__(index.api)
+        self._index = index
+
+    def run_idl(self, txn: Any) -> None:
+        rows: RowIndex = self._index.result
+        rows.qos.sweep(rows.bridges.values(), [port for port, _ in rows.ports.values()])
+
+
+def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
+    bridge = rows.bridges.get(key.bridge)
+    if bridge is None:
+        raise Conflict(f"bridge '{key.bridge}' does not exist", "see the error of that bridge for the cause")
+    if mark(bridge) is None:
+        raise not_managed(f"bridge '{key.bridge}'")
+    for name in {key.name, *interface_names(key, spec)}:
+        rows.require_free(name)
+    interfaces = [rows.insert_interface(name) for name in interface_names(key, spec)]
+    interfaces[0].ofport_request = [rows.numbering.give(key, spec.owner)]
+    for interface in interfaces:
+        _set_interface(interface, spec, new=True)
+    row = rows.insert("Port", name=key.name, interfaces=interfaces)
+    if spec.bond is not None:
+        row.other_config, row.bond_mode, row.lacp = {}, [], []
+        set_bond(row, spec.bond)
+    row.external_ids = {OWNER_KEY: spec.owner.text}
+    row.qos = []
+    rows.qos.set_qos(row, bridge, spec)
+    bridge.addvalue("ports", row)
+    rows.ports[key.name] = (row, bridge)
+
+
+def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
+    """Raise Conflict if a port needs queues, but another program owns the port's only QoS row."""
+    qos = only(row.qos)
+    if spec.queues is not None and qos is not None and mark(qos) is None:
+        raise Conflict(
+            (
+                f"port '{row.name}' has a QoS record ({qos.type or 'no type'}) that vswitchctl did not "
+                "create, so the port gets no queues. A port can have only one QoS record. Without "
+                "queues, the guaranteed and maximum rates are not enforced"
+            ),
+            f"if you do not need that QoS record, run: ovs-vsctl clear Port {row.name} qos",
+        )
+
+
+def _set_interface(row: Any, spec: OvsPortSpec, *, new: bool = False) -> None:
+    """Write the columns of an Interface. Empty columns are skipped if the row is new."""
+    for column, value in (("type", spec.type), ("options", port_options(spec))):
+        if value or not new:
+            setattr(row, column, value)
+    if spec.tunnel is not None:
+        row.bfd = BFD
+    if spec.heartbeat is not None:
+        row.cfm_mpid = [spec.heartbeat]
+        row.other_config = HEARTBEAT
+    row.external_ids = set_vif({} if new else row.external_ids, spec)

@@ -1,0 +1,149 @@
+"""Runs ovsdbapp's commands in transactions that have a deadline, on the connection of a `Client`."""
+
+from __future__ import annotations
+
+import queue
+import time
+from typing import Any, Final
+
+from ovs.db import idl
+from ovsdbapp.api import API
+from ovsdbapp.backend.ovs_idl import Backend
+from ovsdbapp.backend.ovs_idl.command import BaseCommand
+from ovsdbapp.backend.ovs_idl.transaction import Transaction
+from ovsdbapp.exceptions import TimeoutException
+
+from vswitchctl.drivers.ovsdb.client import Client
+from vswitchctl.errors import ApplyError, VswitchctlError
+from vswitchctl.time_scale import scaled
+
+SERVERS_TRIED: Final = 3
+"""A transaction tries this many servers of a cluster before its deadline. A relay (ovsdb(7)) that has lost
+its source accepts transactions for another 30 seconds, but does not reply to them."""
+
+MAX_ATTEMPTS: Final = 50
+"""The limit for a transaction that conflicts with other clients. One of the clients wins each round."""
+
+GRACE_TIMEOUT: Final = scaled(1.0)
+"""The caller waits this much longer than the connection's thread, which can report a more exact error."""
+
+MAYBE_STORED: Final = "It is unknown whether the change was stored"
+
+
+class Command(BaseCommand):  # type: ignore[misc]
+    """The base of vswitchctl's commands. `run_idl` is called again for each attempt of a transaction."""
+
+    def __repr__(self) -> str:
+        """Return only the name. ovsdbapp would print all arguments, which can be a whole topology."""
+        return type(self).__name__
+
+    __str__ = __repr__
+
+
+class DatabaseApi(Backend, API):  # type: ignore[misc]
+    """Offers ovsdbapp's generic commands, such as `db_create` and `db_set`, for one database."""
+
+    # Backend stores its connection in the class. A daemon has several databases, so each instance needs one.
+    ovsdb_connection: Any = None
+
+    def __init__(self, client: Client) -> None:
+        super().__init__(client, start=False, auto_index=False)
+
+    def create_transaction(
+        self, check_error: bool = True, log_errors: bool = False, *, timeout: float | None = None
+    ) -> DeadlineTransaction:
+        """Return a new transaction. The transaction always raises its errors, and never logs them."""
+        return DeadlineTransaction(self, self.ovsdb_connection, timeout, check_error=True, log_errors=False)
+
+
+class DeadlineTransaction(Transaction):  # type: ignore[misc]
+    """A transaction that ends at its deadline, and lets other threads read the replica while it waits.
+
+    The base class waits for the server's reply without a timeout, and with the replica locked. A server that
+    hangs would therefore block every reader.
+    """
+
+    ovsdb_connection: Client
+
+    def commit(self) -> list[Any]:
+        """Commit the commands and return their results. Time in the queue counts towards the timeout.
+
+        Raises Unreachable, ApplyError, and the errors of the commands and of `Client.refusal`.
+        """
+        client = self.ovsdb_connection
+        if not client.is_running:
+            raise client.unreachable()
+        self._deadline = time.monotonic() + self.timeout
+        try:
+            client.queue_txn(self)
+            results: list[Any] | Exception = self.results.get(timeout=self.timeout + GRACE_TIMEOUT)
+        except (TimeoutException, queue.Empty) as error:
+            raise client.unreachable(MAYBE_STORED, self.timeout) from error
+        if isinstance(results, Exception):
+            raise results
+        return results
+
+    def do_commit(self) -> list[Any]:
+        """Send the transaction from the connection's thread, and repeat it after each concurrent change."""
+        client = self.ovsdb_connection
+        replica = client.idl
+        for _ in range(MAX_ATTEMPTS):
+            while not (replica.in_step and client.is_running):
+                self._wait_for_server()
+            seqno = replica.change_seqno
+            txn = self._attempt()
+            status = txn.commit()
+            if status == txn.SUCCESS:
+                self.post_commit(txn)
+            if status in (txn.SUCCESS, txn.UNCHANGED):
+                return [command.result for command in self.commands]
+            if replica.change_seqno != seqno:
+                continue  # The cause may be a row that the replica did not have yet.
+            # If another client wrote first, the next attempt needs that client's change in the replica.
+            refusal = client.refusal(txn)
+            while replica.change_seqno == seqno:
+                self._wait_for_server(MAYBE_STORED, refusal)
+        raise ApplyError(
+            (
+                f"the write to {client.name} failed {MAX_ATTEMPTS} times, because other clients changed "
+                "the database at the same time"
+            ),
+            "try again",
+        )
+
+    def _attempt(self) -> idl.Transaction:
+        """Run the commands on the current replica, send their changes, and wait for the reply."""
+        replica = self.ovsdb_connection.idl
+        with self.ovsdb_connection.lock:
+            txn = idl.Transaction(replica)
+            try:
+                for command in self.commands:
+                    command.run_idl(txn)
+            except BaseException:
+                txn.abort()
+                raise
+            txn.commit()
+            txn._operations = []  # Free the request of a large topology before its equally large reply comes.
+        next_server_time = time.monotonic() + self.timeout / SERVERS_TRIED
+        while txn.commit() == txn.INCOMPLETE:
+            self._wait_for_server(MAYBE_STORED, until=next_server_time)
+            if time.monotonic() >= next_server_time:
+                replica.try_next_server()
+                next_server_time = self._deadline
+        return txn
+
+    def _wait_for_server(
+        self, consequence: str = "", refusal: VswitchctlError | None = None, until: float = float("inf")
+    ) -> None:
+        """Process the next event of the connection, or return at the time `until`.
+
+        After the deadline, raise `refusal` if the server is connected, and Unreachable otherwise.
+        """
+        client = self.ovsdb_connection
+        is_lost = not (client.waits_for_reconnect or client.idl.in_step)
+        if is_lost or time.monotonic() >= self._deadline or not client.is_running:
+            if refusal is not None and client.idl.in_step:
+                raise refusal
+            raise client.unreachable(consequence, self.timeout)
+        client.block(min(self._deadline, until))
+        client.pump()
