@@ -1,109 +1,64 @@
-"""Refuse keys that a host with an older release would not enforce. Pure."""
+"""Refuse a change that uses a key which the release on some host does not support.
+
+The declaration of each key names its release. See `model/document/declaration.py`.
+"""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable, Mapping
-from typing import Final
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from vswitchctl.errors import Conflict
-from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.document.dhcp import ClientDhcp
+from vswitchctl.model.document.releases import Release, parse_version
+from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.state.intent import PolicyChange
-from vswitchctl.model.topology import EndpointNode, Group, Node, Topology
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.queries.dhcp import dhcp_settings
-from vswitchctl.topology.queries.vm_references import named_endpoints, parse_reference
 
-Release = tuple[int, ...]
 ReadHosts = Callable[[], Mapping[str, StoredHost]]
 
-FIRST_WITH_VM_REFERENCES: Final = (0, 3, 0)
-"""The first release with NETWORK/DOMAIN, with port groups as peers, and with `allowed` in port groups."""
 
-FIRST_WITH_LEASE_KEYS: Final = (0, 4, 0)
-"""The first release with `dhcp.lease_time`, with `dhcp.default_route`, and with `dhcp` in port groups."""
-
-
-def hosts_before(release: Release, names: Iterable[str], registered: Mapping[str, StoredHost]) -> list[str]:
+def hosts_before(
+    version: tuple[int, ...], names: Iterable[str], registered: Mapping[str, StoredHost]
+) -> list[str]:
     """Return the hosts that run an older release. A host that has never connected is left out."""
     return [
         name
         for name in sorted(names)
-        if name in registered and tuple(map(int, re.findall(r"\d+", registered[name].version)[:3])) < release
+        if name in registered and parse_version(registered[name].version) < version
     ]
 
 
-def refuse_new_keys(topology: Topology, home: str, read_hosts: ReadHosts) -> None:
-    """Raise Conflict if a host is too old for the DHCP keys, or for the keys that concern joined VMs.
+def refuse_new_keys(
+    topology: Topology, home: str, read_hosts: ReadHosts, before: Topology | None = None
+) -> None:
+    """Raise Conflict if a host is too old for a key of the topology.
 
-    An older host finds no VM for such a name, so it would not enforce a rule that denies the VM's traffic.
-    `home` is the host of a topology that declares no hosts.
+    `home` is the host of a topology that declares no hosts. `before` is the topology that is stored now.
     """
-    if any(
-        path[2] == "portgroups" or _has_lease_keys(settings) for path, _, settings in dhcp_settings(topology)
-    ):
-        _require_lease_keys(read_hosts)
-    groups = (group for network in topology.networks.values() for group in network.portgroups.values())
-    if (
-        any(group.allowed for group in groups)
-        or any(rule.peer.portgroup for rules in topology.acls.values() for rule in rules)
-        or any(parse_reference(text) for _, text in named_endpoints(topology))
-    ):
-        require_vm_references(topology, home, read_hosts)
+    if releases := required_releases(topology):
+        _require_releases(releases, topology.hosts or (home,), read_hosts(), before)
 
 
-def refuse_new_node_keys(node: Node, read_hosts: ReadHosts) -> None:
-    """Raise Conflict if a host is too old for the DHCP keys of a single node."""
-    interfaces = node.interfaces.values() if isinstance(node, EndpointNode) else ()
-    if any(_has_lease_keys(interface.dhcp) for interface in interfaces):
-        _require_lease_keys(read_hosts)
+def refuse_new_entity_keys(
+    entity: object, read_stored: Callable[[], Stored | None], read_hosts: ReadHosts
+) -> None:
+    """Raise Conflict if a host is too old for a key of one ACL, group or node of a stored topology."""
+    if (releases := required_releases(entity)) and (stored := read_stored()):
+        _require_releases(releases, stored.topology.hosts or (stored.home,), read_hosts(), stored.declared)
 
 
-def _has_lease_keys(settings: ClientDhcp | None) -> bool:
-    return settings is not None and (settings.lease_time is not None or settings.default_route is not None)
-
-
-def _require_lease_keys(read_hosts: ReadHosts) -> None:
-    """Raise Conflict unless all hosts of the cluster know the DHCP keys of release 0.4.0.
-
-    An older release cannot load a topology with these keys. Hosts outside the topology count too, because
-    each host reads all topologies to list them and to plan a change.
-    """
-    hosts = read_hosts()
-    if older := hosts_before(FIRST_WITH_LEASE_KEYS, hosts, hosts):
-        release = ".".join(map(str, FIRST_WITH_LEASE_KEYS))
-        raise Conflict(
-            "the vswitchctl release on these hosts is too old to read 'dhcp.lease_time', "
-            f"'dhcp.default_route' and the key 'dhcp' in port groups: {list_some(older)}",
-            f"upgrade these hosts to vswitchctl {release} or later, and then apply the change again. If a "
-            "host no longer exists, remove it with 'vswitchctl host forget HOST'",
-        )
-
-
-def has_new_keys(change: PolicyChange) -> bool:
-    """Return whether one ACL or group uses a key that `refuse_new_keys` would look for."""
-    if isinstance(change.value, Group):
-        return any(map(parse_reference, change.value.members))
-    return any(map(_has_new_peer, change.value or ()))
-
-
-def _has_new_peer(rule: Rule) -> bool:
-    return bool(rule.peer.portgroup or parse_reference(rule.peer.interface or ""))
-
-
-def require_vm_references(topology: Topology, home: str, read_hosts: ReadHosts) -> None:
-    """Raise Conflict unless all hosts of the topology know the keys that concern joined VMs."""
-    older = hosts_before(FIRST_WITH_VM_REFERENCES, topology.hosts or (home,), read_hosts())
-    if older:
-        release = ".".join(map(str, FIRST_WITH_VM_REFERENCES))
-        raise Conflict(
-            (
-                "the vswitchctl release on these hosts is too old to enforce all settings of the "
-                f"topology: {list_some(older)}. The old release lacks three features: references to VMs "
-                "in the form NETWORK/DOMAIN, port groups in ACL rules, and the key 'allowed' in port "
-                "groups"
-            ),
-            f"upgrade these hosts to vswitchctl {release} or later, and then apply the change again",
-        )
+def _require_releases(
+    releases: Mapping[Release, Collection[str]],
+    topology_hosts: Collection[str],
+    registered: Mapping[str, StoredHost],
+    before: Topology | None,
+) -> None:
+    """Raise Conflict for the newest release that a host lacks, so that one upgrade solves the problem."""
+    for release in sorted(releases, key=lambda release: parse_version(release.version), reverse=True):
+        hosts = registered if release.needed_to_read else topology_hosts
+        older = hosts_before(parse_version(release.version), hosts, registered)
+        if older and not (release.first_use_only and release in required_releases(before)):
+            keys = ", ".join(f"'{name}'" for name in sorted(releases[release]))
+            words = {"keys": keys, "hosts": list_some(older), "version": release.version}
+            raise Conflict(release.message.format_map(words), release.remedy.format_map(words))

@@ -172,7 +172,8 @@ class Planner:
         self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
         refuse_in_cluster(topology, intent.get(topology.name), self._hosts)
         stored = intent.get(topology.name) or Stored(topology, 0, {}, home=self._loop.host)
-        refuse_new_keys(topology, stored.home or self._loop.host, self._hosts)
+        before = stored.declared if topology.name in intent else None
+        refuse_new_keys(topology, stored.home or self._loop.host, self._hosts, before)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
         addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
         # Choosing addresses creates new objects. Reusing the equal objects of the stored topology saves a

@@ -16,7 +16,7 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.cluster_progress import Everywhere
-from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_node_keys, require_vm_references
+from vswitchctl.planning.older_hosts import refuse_new_entity_keys
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.single_node import node_change
 from vswitchctl.plurals import counted
@@ -36,8 +36,7 @@ class PolicyWriter:
 
     def write(self, topology: str, change: PolicyChange, *, expected_generation: int | None = None) -> Stored:
         """Raises InvalidTopology with all errors of the change, and what `write_policy` raises."""
-        if has_new_keys(change) and (known := self._store.read().get(topology)):
-            require_vm_references(known.topology, known.home, self._store.hosts)
+        refuse_new_entity_keys(change.value, lambda: self._store.read().get(topology), self._store.hosts)
         return self._store.write_policy(
             topology,
             change,
@@ -173,8 +172,7 @@ class TopologyWriter:
         source: 'file:line' of the node. create: raise Outdated where it is there already.
         Raises InvalidTopology where the topology would not be valid with it, NotFound, Outdated.
         """
-        if document is not None:
-            refuse_new_node_keys(document.node, self._store.hosts)
+        refuse_new_entity_keys(document, lambda: self._store.read().get(topology), self._store.hosts)
         since = self._operations.moment()
         stored = self._store.write_node(
             topology,

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.derived_macs import DERIVED
 from vswitchctl.model.document.node_change import NodeChange, NodeDocument, is_of, links_at
+from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (
     Bridge,
@@ -99,7 +100,7 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
 def change_issues(before: Topology, change: NodeChange) -> tuple[Issue, ...]:
     """Errors that the change makes, with paths in the topology with it. before: the valid one without."""
     after = change.applied(before)
-    names = _concerned(before, after, change.name)
+    names = _concerned(before, after, change.name) | _related_by_keys(after, change.name)
     former, part = part_with(before, names), part_with(after, names)
     found = list(_errors(part, after, change.name))
     known = {key for key, _ in _errors(former, before, change.name)} if found else set()
@@ -168,6 +169,15 @@ def _concerned(before: Topology, after: Topology, name: str) -> frozenset[str]:
     return frozenset(
         (name, *(other for other, key in _identities(after, after.nodes, derived) if key in own))
     )
+
+
+def _related_by_keys(topology: Topology, name: str) -> set[str]:
+    """Return the nodes that the keys of a node refer to, and the nodes whose keys refer to that node."""
+    related: set[str] = set()
+    for path, end in endpoint_references(topology):
+        if path[0] == "nodes" and name in (pair := (str(path[1]), split_end(end)[0])):
+            related.update(pair)
+    return related
 
 
 def _identities(

@@ -123,6 +123,7 @@ BASE_CHECKS: Final = CheckHooks(
         references.vlan_tags,
         references.uplink_networks,
         references.expectations,
+        references.endpoints_exist,
         links.ends_exist,
         links.kinds_possible,
         vlan_interfaces.linked,

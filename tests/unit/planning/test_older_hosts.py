@@ -1,4 +1,4 @@
-"""Keys that concern joined VMs are refused while a host of the topology runs an older release."""
+"""A key is refused while a host runs a release that does not support the key."""
 
 from __future__ import annotations
 
@@ -6,9 +6,12 @@ import pytest
 
 from vswitchctl import __version__
 from vswitchctl.errors import Conflict
+from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.hosts import StoredHost
-from vswitchctl.model.state.intent import PolicyChange
-from vswitchctl.planning.older_hosts import has_new_keys, refuse_new_keys
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Interface, Namespace
+from vswitchctl.planning.older_hosts import refuse_new_entity_keys, refuse_new_keys
 from vswitchctl.topology.load import load_text
 
 SITE = """
@@ -56,11 +59,28 @@ def test_a_new_key_needs_the_new_release_on_the_hosts_of_the_topology(placeholde
 def test_released_keys_work_with_older_hosts() -> None:
     topology, older = site(), hosts(hv1=__version__, hv2="0.2.0")
     refuse_new_keys(topology, "hv1", older)
-    assert not has_new_keys(PolicyChange("acls", "web", topology.acls["web"]))
+    refuse_new_entity_keys(topology.acls["web"], lambda: Stored(topology, 1, {}), older)
 
 
 @pytest.mark.parametrize(("placeholder", "value"), NEW_KEYS[3:])
 def test_a_single_acl_or_group_is_checked_too(placeholder: str, value: str) -> None:
     section, name = ("acls", "web") if placeholder == "PEER" else ("groups", "front")
-    change = PolicyChange(section, name, getattr(site(**{placeholder: value}), section)[name])
-    assert has_new_keys(change)
+    entity = getattr(site(**{placeholder: value}), section)[name]
+    with pytest.raises(Conflict, match="too old to enforce"):
+        refuse_new_entity_keys(entity, lambda: Stored(site(), 1, {}), hosts(hv2="0.2.0"))
+
+
+@pytest.mark.parametrize("value", [0, 7])
+def test_the_declaration_alone_makes_every_host_of_the_cluster_need_the_release(value: int) -> None:
+    class FutureInterface(Interface):
+        weight: int | None = key(None, since="9.1.0")
+
+    def write_node(version: str, **keys: int) -> None:
+        interfaces = {"eth0": FutureInterface(network="web", **keys)}
+        document = NodeDocument(node=Namespace(kind="namespace", tenant="shop", interfaces=interfaces))
+        refuse_new_entity_keys(document, lambda: Stored(site(), 1, {}), hosts(unrelated=version))
+
+    write_node("9.0.0")
+    write_node("9.1.0", weight=value)
+    with pytest.raises(Conflict, match=r"too old to read 'weight': unrelated.*vswitchctl 9\.1\.0"):
+        write_node("9.0.0", weight=value)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.topology import VLAN_MAX, EndpointNode, Lan, LinuxBridge, Uplink, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
@@ -187,3 +188,14 @@ def _one_network(subject: Subject, group: tuple[str, ...], path: Path) -> Iterat
                 "networks"
             ),
         )
+
+
+def endpoints_exist(subject: Subject) -> Iterator[Issue]:
+    """Check the keys that are declared with `refers_to_endpoint`."""
+    for path, end in endpoint_references(subject.topology):
+        node = split_end(end)[0]
+        if node not in subject.topology.nodes:
+            yield from subject.unknown("nodes", node, path)
+        elif end != node and subject.topology.interface(end) is None:
+            remedy = subject.suggestion(end, subject.ends, "the interfaces are")
+            yield Issue(path, f"unknown interface {shown(end)}", remedy)

@@ -11,6 +11,7 @@ from vswitchctl.intent.history import difference, document_of, form_of, patched
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
+from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.refuse import refuse_in_cluster
 from vswitchctl.topology import (
     dump_graphml,
@@ -162,11 +163,11 @@ def test_a_lan_beside_tunnels_and_nat_need_new_releases_on_their_hosts() -> None
     edge = Router(tenant="red", networks=("web",), outside="wan", nat="198.51.100.10")
     translating = site().model_copy(update={"routers": {"edge": edge}})
     with pytest.raises(Conflict, match="release without NAT"):
-        refuse_in_cluster(translating, Stored(site(), 1, {}), hosts)
-    refuse_in_cluster(translating, Stored(translating, 1, {}), hosts)
+        refuse_new_keys(translating, "hv1", hosts, site())
+    refuse_new_keys(translating, "hv1", hosts, translating)
     versions["hv2"] = "0.10.0"
     refuse_in_cluster(joined, None, hosts)
-    refuse_in_cluster(translating, None, hosts)
+    refuse_new_keys(translating, "hv1", hosts)
 
 
 def test_uplinks_that_only_tags_join_are_named_where_tunnels_would_do() -> None:
