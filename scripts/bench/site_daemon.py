@@ -13,9 +13,7 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from vswitchctl.cli.daemon import before_imports
-
-before_imports()
+gc.disable()  # As in `vswitchctl run`.
 
 from stand_ins import Devices, NetlinkStandIn, OvsStandIn
 

@@ -24,7 +24,8 @@ UNUSED = {"eventlet", "dns", "pyroute2.ndb", "pyroute2.iproute"}
             "vswitchctl.cli.common.client",
             {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "pydantic", "yaml"},
         ),
-        ("vswitchctl.cli, vswitchctl.daemon.main", {*UNUSED, "cryptography", "fastapi", "os_ken.lib.packet"}),
+        ("vswitchctl.topology.loading.node_file, vswitchctl.topology.loading.policy_file", {"networkx"}),
+        ("vswitchctl.cli, vswitchctl.daemon.main", {*UNUSED, "cryptography", "fastapi"}),
     ],
 )
 def test_a_process_imports_only_what_it_needs(modules: str, absent: set[str]) -> None:
@@ -33,27 +34,9 @@ def test_a_process_imports_only_what_it_needs(modules: str, absent: set[str]) ->
     assert absent & set(result.stdout.split()) == set()
 
 
-def test_a_module_is_loaded_when_it_is_first_asked_for_something() -> None:
-    program = """if True:
-        import sys
-        from vswitchctl.cli.common.later import import_when_used
-        import_when_used("networkx")
-        import networkx as nx
-        import vswitchctl.topology.loading.node_file
-        assert "networkx.classes" not in sys.modules
-        graph = nx.Graph([("a", "b")])
-        from networkx.readwrite import json_graph
-        import networkx
-        assert isinstance(graph, networkx.Graph)
-    """
-    subprocess.run([sys.executable, "-c", program], check=True)
-
-
 def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
     program = """if True:
         import sys
-        from vswitchctl.cli.common.later import import_when_used
-        import_when_used("networkx")
         from vswitchctl.daemon import main
         from vswitchctl.compiler.compile import compile_topology
         from vswitchctl.model.state.intent import Stored
@@ -71,7 +54,7 @@ def test_a_daemon_with_one_bridge_imports_no_graphs() -> None:
         })
         assert not validate(one)
         assert compile_topology(Stored(one, 1, {"lan": 2}), Facts(), load_apps()).flows["br0"]
-        assert "networkx.classes" not in sys.modules
+        assert "networkx" not in sys.modules
     """
     subprocess.run([sys.executable, "-c", program], check=True)
 
@@ -83,14 +66,5 @@ def test_models_are_built_when_they_are_first_used() -> None:
         assert not Problem.__pydantic_complete__
         assert Problem(title="", status=404).status == 404
         assert Problem.__pydantic_complete__
-    """
-    subprocess.run([sys.executable, "-c", program], check=True)
-
-
-def test_packets_of_os_ken_are_there_for_others() -> None:
-    program = """if True:
-        import vswitchctl.drivers.openflow
-        from os_ken.lib.packet import ethernet, packet
-        assert packet.PKT_CLS_DICT["ethernet"] is ethernet.ethernet
     """
     subprocess.run([sys.executable, "-c", program], check=True)

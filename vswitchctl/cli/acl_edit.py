@@ -10,7 +10,6 @@ import typer
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
-from vswitchctl.cli.common.later import import_when_used
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
@@ -108,7 +107,6 @@ def put(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    import_when_used("networkx")
     from vswitchctl.topology.loading.policy_file import load_entry
 
     change = load_entry(file, _section(ctx), name)

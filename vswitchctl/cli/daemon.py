@@ -12,7 +12,6 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.later import import_when_used
 from vswitchctl.cli.common.output import print_json, print_lines
 from vswitchctl.errors import UserError
 
@@ -45,7 +44,7 @@ def run(
     """Run the daemon in the foreground. The systemd unit uses this command."""
     _require_root("run")
     settings = context.settings(ctx, host=host, intent_remote=database)
-    before_imports()
+    gc.disable()  # Imports create many objects and almost no garbage.
     from vswitchctl.daemon.switch import opened
 
     with opened(settings) as switch:
@@ -54,13 +53,6 @@ def run(
         gc.freeze()
         gc.enable()
         main.run(settings, switch)
-
-
-def before_imports() -> None:
-    """Prepare this process for the daemon's imports. The garbage collector is off from here on."""
-    gc.disable()  # imported objects stay: garbage collection meanwhile is a sixth of the start
-    import_when_used("rfc3986")  # for URIs among os-ken's settings, of which none is set
-    import_when_used("networkx")  # for topologies
 
 
 def up(ctx: typer.Context, json: JsonOption = False) -> None:

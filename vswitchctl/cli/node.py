@@ -10,7 +10,6 @@ import typer
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
-from vswitchctl.cli.common.later import import_when_used
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
 from vswitchctl.cli.plan import CHANGES, VerboseOption, show_plan
@@ -95,7 +94,6 @@ def put(
     Applying a topology file does not delete a node that you added with 'node set', even if the file omits the
     node. The 'plan' command lists the nodes that stay in the topology because you added them with 'node set'.
     """
-    import_when_used("networkx")
     from vswitchctl.topology.loading.node_file import load_node
 
     def stored_tenants() -> list[str]:

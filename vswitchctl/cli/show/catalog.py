@@ -19,18 +19,18 @@ if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
 
 
-def _list(path: str, view: str) -> Reader:
-    return lambda site: site.read(path, view)
+def _list(path: str) -> Reader:
+    return lambda site: site.read(path)
 
 
 def _read_topologies(site: Site) -> Sequence[Any]:
     if site.topology is not None:
         return [site.client.topology(site.topology).view]
-    return site.read("/topologies", "views.inventory.TopologyView")
+    return site.read("/topologies")
 
 
 def _read_hosts(site: Site) -> Sequence[Any]:
-    hosts = site.read("/hosts", "views.inventory.HostView")
+    hosts = site.read("/hosts")
     if site.topology is None:
         return hosts
     names = {node.host for node in CATALOG["nodes"].read(site)}
@@ -142,7 +142,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "tenants": Noun(
         "tenant",
-        _list("/tenants", "views.inventory.TenantView"),
+        _list("/tenants"),
         ("name", "status", "topology", "endpoints", "networks", "namespaces"),
         related=dict.fromkeys(
             ("networks", "routers", "nodes"), lambda tenant, other: other.tenant == tenant.name
@@ -150,7 +150,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "networks": Noun(
         "network",
-        _list("/networks", "views.entities.NetworkView"),
+        _list("/networks"),
         ("name", "status", "health", "topology", "tenant", "tag", "endpoints", "subnets", "gateway"),
         names=lambda network: (network.name, *network.subnets),
         related=dict.fromkeys(
@@ -159,7 +159,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "routers": Noun(
         "router",
-        _list("/routers", "views.entities.RouterView"),
+        _list("/routers"),
         (
             "name",
             "status",
@@ -184,7 +184,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "vms": Noun(
         "VM",
-        _list("/vms", "views.vms.VmView"),
+        _list("/vms"),
         ("name", "state", "status", "health", "networks", "addresses"),
         cells={
             "name": lambda vm: vm.domain,
@@ -215,7 +215,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "nodes": Noun(
         "node",
-        _list("/nodes", "views.objects.NodeView"),
+        _list("/nodes"),
         ("name", "kind", "status", "health", "topology", "tenant", "networks", "addresses", "source"),
         optional=("addresses",),
         names=_node_names,
@@ -227,7 +227,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "interfaces": Noun(
         "interface",
-        _list("/interfaces", "views.objects.InterfaceView"),
+        _list("/interfaces"),
         (
             "name",
             "status",
@@ -251,17 +251,17 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "acls": Noun(
         "ACL",
-        _list("/acls:summary", "views.objects.AclView"),
+        _list("/acls:summary"),
         related={
             "rules": lambda acl, rule: rule.acl == acl.name,
             "interfaces": lambda acl, interface: acl.name in interface.acls,
             "portgroups": lambda acl, group: acl.name in group.policy.acls,
         },
     ),
-    "rules": Noun("rule", _list("/acls", "views.acls.AclRuleView"), print_list=print_rules),
+    "rules": Noun("rule", _list("/acls"), print_list=print_rules),
     "groups": Noun(
         "group",
-        _list("/groups", "views.entities.GroupView"),
+        _list("/groups"),
         ("name", "topology", "tenant", "members", "acls", "source"),
         optional=("members",),
         cells={"members": lambda group: (*group.members, *group.addresses)},
@@ -271,7 +271,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "portgroups": Noun(
         "port group",
-        _list("/portgroups", "views.objects.PortGroupView"),
+        _list("/portgroups"),
         ("name", "topology", "tenant", "policy", "interfaces", "source"),
         cells={"interfaces": lambda group: len(group.interfaces)},
         names=lambda group: (group.name, group.name.partition("/")[2]),
@@ -279,14 +279,14 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "qos": Noun(
         "QoS profile",
-        _list("/qos", "views.entities.QosView"),
+        _list("/qos"),
         ("name", "topology", "limits", "interfaces", "source"),
         cells={"limits": lambda qos: settings_text(qos.profile)},
         related={"interfaces": lambda qos, interface: interface.qos == qos.name},
     ),
     "nat": Noun(
         "NAT entry",
-        _list("/nat", "views.objects.NatView"),
+        _list("/nat"),
         ("router", "topology", "kind", "outside", "address", "port", "target", "inside", "state", "source"),
         optional=("port", "inside"),
         cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},
@@ -299,7 +299,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "routes": Noun(
         "route",
-        _list("/routes", "views.objects.RouteView"),
+        _list("/routes"),
         ("router", "topology", "kind", "to", "via", "network", "source"),
         names=lambda route: (route.router, route.to, route.via, route.network),
         no_match="no route matches the filter '{}'. You can select routes by router name or by destination",
@@ -342,7 +342,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "bridges": Noun(
         "bridge",
-        _list("/bridges", "views.inventory.BridgeView"),
+        _list("/bridges"),
         ("name", "status", "health", "topology", "kind", "datapath", "ports", "flows"),
         cells={
             "flows": lambda bridge: (
@@ -353,7 +353,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "ports": Noun(
         "port",
-        _list("/ports", "views.inventory.PortView"),
+        _list("/ports"),
         ("bridge", "port", "no", "status", "health", "type", "members", "topology", "entity"),
         optional=("members",),
         cells={
@@ -365,13 +365,13 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "links": Noun(
         "link",
-        _list("/links", "views.inventory.LinkView"),
+        _list("/links"),
         ("a", "b", "status", "health", "kind", "cost", "topology", "devices"),
         names=lambda link: (link.name, f"{link.a}--{link.b}", f"{link.b}--{link.a}", link.a, link.b),
     ),
     "health": Noun(
         "part",
-        _list("/health", "views.health.HealthView"),
+        _list("/health"),
         ("kind", "name", "health", "topology", "entity"),
         names=lambda part: (part.name, part.kind, part.entity, _node_of(part.entity), part.host),
         is_table=True,

@@ -33,10 +33,10 @@ class LeasedSubnet(SubnetView):
 
 
 def read_addresses(site: Site) -> list[LeasedAddress]:
-    addresses: Sequence[AddressView] = site.read("/addresses", "views.objects.AddressView")
+    addresses: Sequence[AddressView] = site.read("/addresses")
     parts: Sequence[HealthView] = ()
     if any(map(_is_offered_to_vm, addresses)):
-        parts = site.read("/health", "views.health.HealthView", kind="vm-interface")
+        parts = site.read("/health", kind="vm-interface")
     health = {(part.topology, part.entity, part.host): part for part in parts}
     return [
         _with_lease(address, health.get((address.topology, address.entity, address.host)))
@@ -45,7 +45,7 @@ def read_addresses(site: Site) -> list[LeasedAddress]:
 
 
 def read_subnets(site: Site) -> list[LeasedSubnet]:
-    subnets: Sequence[SubnetView] = site.read("/subnets", "views.objects.SubnetView")
+    subnets: Sequence[SubnetView] = site.read("/subnets")
     addresses = read_addresses(site) if any(subnet.dhcp for subnet in subnets) else ()
     leased = Counter((row.topology, row.network, row.subnet) for row in addresses if row.lease == "taken")
     return [

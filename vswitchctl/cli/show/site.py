@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
-from importlib import import_module
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 from vswitchctl.cli.common.topology_argument import topology_name
@@ -11,6 +11,34 @@ from vswitchctl.cli.show.health import HealthIndex
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
+
+LIST_VIEWS = {
+    "/acls": "vswitchctl.model.views.acls:AclRuleView",
+    "/acls:summary": "vswitchctl.model.views.objects:AclView",
+    "/addresses": "vswitchctl.model.views.objects:AddressView",
+    "/bridges": "vswitchctl.model.views.inventory:BridgeView",
+    "/groups": "vswitchctl.model.views.entities:GroupView",
+    "/health": "vswitchctl.model.views.health:HealthView",
+    "/hosts": "vswitchctl.model.views.inventory:HostView",
+    "/interfaces": "vswitchctl.model.views.objects:InterfaceView",
+    "/links": "vswitchctl.model.views.inventory:LinkView",
+    "/nat": "vswitchctl.model.views.objects:NatView",
+    "/networks": "vswitchctl.model.views.entities:NetworkView",
+    "/nodes": "vswitchctl.model.views.objects:NodeView",
+    "/portgroups": "vswitchctl.model.views.objects:PortGroupView",
+    "/ports": "vswitchctl.model.views.inventory:PortView",
+    "/qos": "vswitchctl.model.views.entities:QosView",
+    "/routers": "vswitchctl.model.views.entities:RouterView",
+    "/routes": "vswitchctl.model.views.objects:RouteView",
+    "/subnets": "vswitchctl.model.views.objects:SubnetView",
+    "/tenants": "vswitchctl.model.views.inventory:TenantView",
+    "/topologies": "vswitchctl.model.views.inventory:TopologyView",
+    "/vms": "vswitchctl.model.views.vms:VmView",
+}
+"""The view class of each list. A test compares this table with the routes of the API.
+
+A class is imported only when its list is read, because each module of views slows the start of `show`.
+"""
 
 WITHOUT_TOPOLOGY_FILTER = frozenset({"/topologies", "/hosts", "/tokens"})
 
@@ -35,15 +63,11 @@ class Site:
     def health(self) -> HealthIndex:
         return HealthIndex(self.client.health_if_known())
 
-    def read(self, path: str, view: str, **query: str) -> tuple[Any, ...]:
-        """Return a list of the API. `view` names its class as 'MODULE.CLASS' in `vswitchctl.model`.
-
-        The class is imported only now, because each module of views slows the start of the command.
-        """
+    def read(self, path: str, **query: str) -> tuple[Any, ...]:
+        """Return one of the lists in `LIST_VIEWS`."""
         key = path, *query.items()
         if key not in self._lists:
-            module, _, class_name = view.rpartition(".")
-            view_class = getattr(import_module(f"vswitchctl.model.{module}"), class_name)
+            view_class = resolve_name(LIST_VIEWS[path])
             topology = None if path in WITHOUT_TOPOLOGY_FILTER else self.topology
             self._lists[key] = self.client.list(path, view_class, topology=topology, **query)
         return self._lists[key]
