@@ -10,24 +10,24 @@ from queue import Empty, Queue
 from struct import Struct
 from typing import NamedTuple
 
+from os_ken.ofproto import ofproto_v1_4 as ofp
+
 from vswitchctl.drivers.openflow.packets import (
     PACKET_OUT_XID,
     is_packet_in,
     limit,
+)
+from vswitchctl.drivers.openflow.ports import is_port_added_or_deleted, parse_port_status
+from vswitchctl.drivers.openflow.wire import (
+    HEADER,
+    MessageType,
+    forward_meter_mods,
+    monitor_request,
     set_config,
     set_packet_in_format,
 )
-from vswitchctl.drivers.openflow.ports import comes_or_goes, parse_port_status
-from vswitchctl.drivers.openflow.wire import (
-    HEADER,
-    MORE,
-    MessageType,
-    Multipart,
-    forward_meter_mods,
-    monitor_request,
-)
 from vswitchctl.errors import Unreachable
-from vswitchctl.pipeline.tables import LEARNED_IDS
+from vswitchctl.pipeline.app import is_learned_table
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled
 
@@ -171,7 +171,7 @@ class Channel:
 
     def message(self, kind: int, xid: int, data: bytes) -> bool:
         """Handle a message of the switch; False leaves it to os-ken."""
-        if kind == MessageType.MULTIPART_REPLY and _multipart(data)[0] == Multipart.FLOW_MONITOR:
+        if kind == MessageType.MULTIPART_REPLY and _multipart(data)[0] == ofp.OFPMP_FLOW_MONITOR:
             if drifted(data[HEADER.size + _MULTIPART.size :]):
                 self._on_drift(self.bridge)
             return True
@@ -207,7 +207,7 @@ class Channel:
         elif kind != MessageType.PORT_STATUS:
             if self._on_packet is not None:
                 self._on_packet(self.bridge, data)
-        elif comes_or_goes(data):
+        elif is_port_added_or_deleted(data):
             self._on_ports(self.bridge)
         elif self._on_port is not None:
             port = parse_port_status(data)
@@ -250,7 +250,9 @@ def _multipart(data: bytes) -> tuple[int, int]:
 
 def _more(reply: Reply) -> bool:
     """Whether further parts of this multipart reply follow."""
-    return reply.kind == MessageType.MULTIPART_REPLY and bool(_multipart(reply.data)[1] & MORE)
+    return reply.kind == MessageType.MULTIPART_REPLY and bool(
+        _multipart(reply.data)[1] & ofp.OFPMPF_REPLY_MORE
+    )
 
 
 def drifted(updates: bytes) -> bool:
@@ -265,7 +267,7 @@ def drifted(updates: bytes) -> bool:
         length, event, table = _UPDATE.unpack_from(updates, offset)
         if length < 8 or event == _RESUMED:
             return True
-        if event not in {_ABBREVIATED, _PAUSED} and table not in LEARNED_IDS:
+        if event not in {_ABBREVIATED, _PAUSED} and not is_learned_table(table):
             return True
         offset += length
     return False

@@ -5,7 +5,7 @@ from __future__ import annotations
 from socket import AF_INET6, inet_pton
 from struct import pack
 
-from vswitchctl.drivers.openflow.wire import NICIRA, MessageType, message
+from vswitchctl.drivers.openflow.wire import nicira_message
 from vswitchctl.errors import InternalError
 from vswitchctl.model.state.conntrack import NUMBERS, Connection, Ends
 
@@ -26,8 +26,7 @@ def flush_connection(xid: int, connection: Connection) -> bytes:
             f"cannot delete a single connection of protocol {connection.protocol} from the connection table"
         )
     properties = _original(connection.original) + _property(_ZONE, _short(connection.zone))
-    body = pack(">IIB7x", NICIRA, _CT_FLUSH, NUMBERS[connection.protocol]) + properties
-    return message(MessageType.EXPERIMENTER, xid, body)
+    return nicira_message(xid, _CT_FLUSH, pack(">B7x", NUMBERS[connection.protocol]) + properties)
 
 
 def _original(ends: Ends) -> bytes:

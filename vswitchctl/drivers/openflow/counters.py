@@ -9,20 +9,17 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import NamedTuple
 
+from os_ken.ofproto import ofproto_v1_4 as ofp
+from os_ken.ofproto import ofproto_v1_4_parser as parser
+
 from vswitchctl.drivers.openflow.channel import Channel
 from vswitchctl.drivers.openflow.meters import ask
-from vswitchctl.drivers.openflow.observed import MalformedReplyError, records
+from vswitchctl.drivers.openflow.observed import MalformedReplyError, record_heads, records
 from vswitchctl.drivers.openflow.wire import meter_stats_request, queue_stats_request
 from vswitchctl.errors import Unreachable
 
-_METER = Struct(">IH6xIQQII")
-"""ofp_meter_stats: id, length, flows, packets, bytes, seconds, nanoseconds; bands follow."""
-
-_BAND = Struct(">QQ")
-"""ofp_meter_band_stats: packets, bytes."""
-
-_QUEUE = Struct(">H6xIIQQQ8x")
-"""ofp_queue_stats: length, port, queue, bytes, packets, errors; properties follow."""
+_METER = Struct(ofp.OFP_METER_STATS_PACK_STR)
+_QUEUE = Struct(ofp.OFP_QUEUE_STATS_PACK_STR)
 
 
 class MeterCount(NamedTuple):
@@ -47,24 +44,33 @@ def parse_meter_counts(bodies: Iterable[bytes]) -> dict[int, MeterCount]:
     """Counters by meter id. Raises MalformedReplyError on invalid lengths."""
     counts: dict[int, MeterCount] = {}
     for body in bodies:
-        for offset, end, values in records(body, _METER, "ofp_meter_stats", 1):
-            identifier, length, flows, packets, octets, seconds, nanoseconds = values
-            if (length - _METER.size) % _BAND.size:
+        for offset, end, _ in records(body, _METER, "ofp_meter_stats", 1):
+            length = end - offset
+            if (length - _METER.size) % ofp.OFP_METER_BAND_STATS_SIZE:
                 raise MalformedReplyError(
                     f"an ofp_meter_stats structure has the invalid length of {length} bytes"
                 )
-            some = list(_BAND.iter_unpack(body[offset + _METER.size : end]))
-            dropped = sum(band[0] for band in some), sum(band[1] for band in some)
-            counts[identifier] = MeterCount(flows, packets, octets, dropped, seconds + nanoseconds / 1e9)
+            stats = parser.OFPMeterStats.parser(body, offset)
+            counts[stats.meter_id] = MeterCount(
+                flows=stats.flow_count,
+                packets=stats.packet_in_count,
+                octets=stats.byte_in_count,
+                dropped=(
+                    sum(band.packet_band_count for band in stats.band_stats),
+                    sum(band.byte_band_count for band in stats.band_stats),
+                ),
+                seconds=stats.duration_sec + stats.duration_nsec / 1e9,
+            )
     return counts
 
 
 def parse_queue_counts(bodies: Iterable[bytes]) -> dict[tuple[int, int], QueueCount]:
     """Counters by port and queue. Raises MalformedReplyError on invalid lengths."""
-    found = (values for body in bodies for _, _, values in records(body, _QUEUE, "ofp_queue_stats"))
+    heads = (head for body in bodies for head in record_heads(body, _QUEUE, "ofp_queue_stats"))
+    queues = (parser.OFPQueueStats.parser(head, 0) for head in heads)
     return {
-        (port, queue): QueueCount(packets, octets, errors)
-        for _, port, queue, octets, packets, errors in found
+        (stats.port_no, stats.queue_id): QueueCount(stats.tx_packets, stats.tx_bytes, stats.tx_errors)
+        for stats in queues
     }
 
 

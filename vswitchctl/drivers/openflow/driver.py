@@ -31,10 +31,11 @@ from vswitchctl.drivers.openflow.observed import (
     add_counts,
     parse_flow_stats,
 )
+from vswitchctl.drivers.openflow.os_ken_overrides import Send
 from vswitchctl.drivers.openflow.packets import Handler, PacketIns, packet_out, packet_outs
 from vswitchctl.drivers.openflow.ports import parse_port_names, parse_port_stats
 from vswitchctl.drivers.openflow.program import error_text, program, rehearse
-from vswitchctl.drivers.openflow.session import LocalTransports, Send, Sessions, Transports
+from vswitchctl.drivers.openflow.session import LocalTransports, Sessions, Transports
 from vswitchctl.drivers.openflow.wire import (
     MessageType,
     barrier,

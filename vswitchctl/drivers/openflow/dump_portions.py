@@ -10,8 +10,10 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from struct import Struct
 from typing import NamedTuple
+
+from os_ken.ofproto import ofproto_v1_4 as ofp
+from os_ken.ofproto import ofproto_v1_4_parser as parser
 
 from vswitchctl.drivers.openflow.channel import Channel
 from vswitchctl.drivers.openflow.observed import MalformedReplyError
@@ -32,10 +34,6 @@ MOST_BITS = 8
 
 _BITS = tuple(1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair)
 """Bits of a cookie in the order in which they divide: of the owner's hash and the rule's number in turn."""
-
-_TABLE = Struct(">B3xI16x")
-"""ofp_table_stats, section 7.3.5.4: table and number of flows; look-ups and matches are skipped."""
-
 
 REST = 0.5
 """Pause between two portions of a dump, as a part of the time that the reply took. ovs-vswitchd then forwards
@@ -78,11 +76,14 @@ def _of_table(table: int, flows: int) -> Iterator[Portion]:
 
 def add_table_counts(counts: dict[int, int], body: bytes) -> None:
     """Add the flow count of each non-empty table in a multipart body. Raises MalformedReplyError."""
-    if len(body) % _TABLE.size:
+    if len(body) % ofp.OFP_TABLE_STATS_SIZE:
         raise MalformedReplyError(
             f"a reply of {len(body)} bytes is not a valid list of ofp_table_stats structures"
         )
-    counts.update((table, flows) for table, flows in _TABLE.iter_unpack(body) if flows)
+    for offset in range(0, len(body), ofp.OFP_TABLE_STATS_SIZE):
+        stats = parser.OFPTableStats.parser(body, offset)
+        if stats.active_count:
+            counts[stats.table_id] = stats.active_count
 
 
 def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> Iterator[bytes]:

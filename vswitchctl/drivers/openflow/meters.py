@@ -9,26 +9,26 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from struct import Struct
 
+from os_ken.ofproto import ofproto_v1_4 as ofp
+from os_ken.ofproto import ofproto_v1_4_parser as parser
+
 from vswitchctl.drivers.openflow.channel import Channel
 from vswitchctl.drivers.openflow.dump_portions import bodies
 from vswitchctl.drivers.openflow.observed import MalformedReplyError, records
 from vswitchctl.drivers.openflow.program import error_text
 from vswitchctl.drivers.openflow.wire import (
     MessageType,
-    MeterCommand,
     barrier,
+    delete_meter,
     meter_features_request,
-    meter_mod,
     meter_request,
+    set_meter,
 )
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.meter import MeterValue, is_ours
 
-VIRTUAL = 0xFFFF0000
-"""Ids above OFPM_MAX, section 7.3.4.4: virtual meters of the standard (OFPM_CONTROLLER and others)."""
-
-_CONFIG = Struct(">HHI")
-"""ofp_meter_config: length, flags, id; bands follow."""
+_CONFIG = Struct(ofp.OFP_METER_CONFIG_PACK_STR)
+"""The length, flags and ID of a meter. Its bands remain bytes, because the diff compares them as bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ def parse_meter_config(bodies: Iterable[bytes], most: int = 0) -> ObservedMeters
             value = flags.to_bytes(2, "big") + body[offset + _CONFIG.size : end]
             if is_ours(identifier):
                 owned[identifier] = value
-            elif identifier <= VIRTUAL:
+            elif identifier <= ofp.OFPM_MAX:
                 foreign[identifier] = value
     return ObservedMeters(owned, foreign, most)
 
@@ -61,7 +61,8 @@ def read_meters(channel: Channel, timeout: float) -> ObservedMeters:
     """Every meter of the channel's bridge, and the highest possible id. Raises Unreachable, ApplyError."""
     try:
         (features,) = ask(channel, meter_features_request, timeout)
-        maximum = int.from_bytes(features[:4], "big")
+        has_meters = len(features) >= ofp.OFP_METER_FEATURES_SIZE
+        maximum = parser.OFPMeterFeaturesStats.parser(features, 0).max_meter if has_meters else 0
         return parse_meter_config(ask(channel, meter_request, timeout), maximum)
     except MalformedReplyError as error:
         raise Unreachable(f"cannot parse the meters that bridge '{channel.bridge}' sent: {error}") from error
@@ -87,12 +88,10 @@ def program_meters(
     ids = [*put, *remove]
     xids = channel.reserve(len(ids) + 1)
     messages = [
-        meter_mod(
-            xid, MeterCommand.MODIFY if meter_xid in present else MeterCommand.ADD, meter_xid, put[meter_xid]
-        )
-        if meter_xid in put
-        else meter_mod(xid, MeterCommand.DELETE, meter_xid)
-        for xid, meter_xid in zip(xids, ids, strict=False)
+        set_meter(xid, meter_id, put[meter_id], exists=meter_id in present)
+        if meter_id in put
+        else delete_meter(xid, meter_id)
+        for xid, meter_id in zip(xids, ids, strict=False)
     ]
     channel.send([b"".join(messages), barrier(xids[-1])])
     errors = (reply for reply in channel.replies(xids[-1], timeout) if reply.kind == MessageType.ERROR)

@@ -48,6 +48,14 @@ def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tu
         offset += values[place]
 
 
+def record_heads(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[bytes]:
+    """Yield each record without its properties, for a parser of os-ken. The arguments are as for `records`.
+
+    The parsers of os-ken do not check lengths, and spend most of their time on properties that we do not use.
+    """
+    return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, place))
+
+
 @dataclass(frozen=True, slots=True)
 class FlowFailure:
     """A flow that the switch refused; the rest of its change was applied."""

@@ -14,10 +14,14 @@ from collections.abc import Callable, Iterable, Iterator
 from struct import error as StructError
 from struct import pack, unpack_from
 
+from os_ken.ofproto import ofproto_v1_4 as ofp
+
 from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.arp_limit import ArpLimit
-from vswitchctl.drivers.openflow.wire import BUFFER, HEADER, NICIRA, MessageType, message
+from vswitchctl.drivers.openflow.wire import BUFFER, HEADER, MessageType, message, set_meter
 from vswitchctl.fair_queue import FairQueue
+from vswitchctl.pipeline import meters
+from vswitchctl.pipeline.actions import NICIRA
 from vswitchctl.pipeline.fields import BY_HEADER, HAS_MASK
 from vswitchctl.pipeline.punt import OFPP_CONTROLLER, SHARED, Opcode, PacketIn, PacketOut, opcode_of
 from vswitchctl.pipeline.registers import PUNT_REASON, PUNT_RULE
@@ -34,46 +38,24 @@ ICMP messages to the same values (icmp_msgs_per_sec, icmp_msgs_burst in its ip-s
 PACKET_OUT_XID = 0x80000000
 """The xid of all packet-outs, above those of requests: their errors have no waiting caller."""
 
-OFPM_CONTROLLER = 0xFFFFFFFE
-"""OpenFlow 1.4.1 section 7.3.4.4: the meter of packet-ins whose action names no other meter."""
-
-_PACKET_IN2, _SET_PACKET_IN_FORMAT, _FORMAT = 30, 16, 2
-"""NXT_PACKET_IN2, NXT_SET_PACKET_IN_FORMAT and NXPIF_NXT_PACKET_IN2, nicira-ext.h."""
+_PACKET_IN2 = 30
+"""NXT_PACKET_IN2 in nicira-ext.h. os-ken has no parser for this message."""
 
 _PACKET, _TABLE, _COOKIE, _METADATA, _USERDATA = 0, 3, 4, 6, 7
 """nx_packet_in2_prop_type, nicira-ext.h."""
-
-_NO_BUFFER = 0xFFFFFFFF
-_ADD, _MODIFY = 0, 1
-_PKTPS, _METER_BURST, _DROP = 2, 4, 1
-"""ofp_meter_mod_command, ofp_meter_flags and ofp_meter_band_type, section 7.3.4.4."""
 
 Handler = Callable[[PacketIn], Iterable[PacketOut]]
 Send = Callable[[str, bytes], None]
 
 
-def set_packet_in_format(xid: int) -> bytes:
-    """Request packet-ins as NXT_PACKET_IN2, the only format with userdata."""
-    return message(MessageType.EXPERIMENTER, xid, pack(">III", NICIRA, _SET_PACKET_IN_FORMAT, _FORMAT))
-
-
-def set_config(xid: int) -> bytes:
-    """Set miss_send_len to whole packets, which also turns on packet-ins for a management session (7.3.2)."""
-    return message(MessageType.SET_CONFIG, xid, pack(">HH", 0, 0xFFFF))
-
-
 def limit(xid: int, modify: bool) -> bytes:
-    """Add or modify the meter that limits packet-ins."""
-    band = pack(">HHIII", _DROP, 16, RATE, BURST, 0)
-    command = _MODIFY if modify else _ADD
-    return message(
-        MessageType.METER_MOD, xid, pack(">HHI", command, _PKTPS | _METER_BURST, OFPM_CONTROLLER) + band
-    )
+    """Add or modify the meter that limits the packet-ins whose action names no other meter."""
+    return set_meter(xid, ofp.OFPM_CONTROLLER, meters.packets(RATE, BURST), exists=modify)
 
 
 def packet_out(sent: PacketOut) -> bytes:
     """OFPT_PACKET_OUT, section 7.3.6."""
-    head = pack(">IIH6x", _NO_BUFFER, sent.in_port, len(sent.actions))
+    head = pack(">IIH6x", ofp.OFP_NO_BUFFER, sent.in_port, len(sent.actions))
     return message(MessageType.PACKET_OUT, PACKET_OUT_XID, head + sent.actions + sent.data)
 
 
@@ -81,7 +63,7 @@ def packet_outs(packets: Packets) -> Iterator[bytes]:
     """The same for many frames of equal length and actions, in buffers of some hundred kB."""
     if packets.bodies:
         length = len(packets.bodies[0])
-        head = pack(">IIH6x", _NO_BUFFER, OFPP_CONTROLLER, packets.actions)
+        head = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
         head = message(MessageType.PACKET_OUT, PACKET_OUT_XID, head + bytes(length))[:-length]
         step = max(1, BUFFER // (len(head) + length))
         for start in range(0, len(packets.bodies), step):

@@ -8,57 +8,55 @@ from __future__ import annotations
 from collections.abc import Iterator
 from struct import Struct
 
-from vswitchctl.drivers.openflow.observed import records
+from os_ken.ofproto import ofproto_v1_4 as ofp
+from os_ken.ofproto import ofproto_v1_4_parser as parser
+
+from vswitchctl.drivers.openflow.observed import record_heads
 from vswitchctl.drivers.openflow.wire import HEADER
 from vswitchctl.model.state.counters import PortCounts
 
-_STATUS = Struct(">B7xIH2x6s2x16sII")
-"""ofp_port_status with its ofp_port, OpenFlow 1.4.1 sections 7.4.3 and 7.2.1: reason, number, length,
-hardware address, name, configuration, state."""
-
-_MODIFIED = 2
-_PORT_DOWN, _LINK_DOWN = 1, 1
-"""OFPPR_MODIFY; OFPPC_PORT_DOWN of the configuration, OFPPS_LINK_DOWN of the state."""
-
-_PORT = Struct(">IH2x6x2x16s8x")
-"""ofp_port, section 7.2.1: number, length, name. The skipped parts are address, configuration and state."""
-
-_STATS = Struct(">H2xI8x8Q")
-"""ofp_port_stats, section 7.3.5.6: length, number, received and sent packets, bytes, drops, errors. The
-skipped part is the port's age; properties follow."""
-
-_MOST = 0xFFFFFF00
-"""OFPP_MAX: numbers above it are reserved ports, as the bridge's LOCAL."""
+_PORT = Struct(ofp.OFP_PORT_PACK_STR)
+_STATS = Struct(ofp.OFP_PORT_STATS_PACK_STR)
 
 _UNKNOWN = 2**64 - 1
 """The value of a counter that a port does not support."""
 
 
 def parse_port_status(data: bytes) -> tuple[str, bool] | None:
-    """(port, whether it is up) of a modified port; None for other reasons and malformed messages."""
-    if len(data) < HEADER.size + _STATUS.size:
+    """Return the name of a modified port and whether it is up. Return None for any other message."""
+    if len(data) < ofp.OFP_PORT_STATUS_SIZE or is_port_added_or_deleted(data):
         return None
-    reason, _, _, _, name, config, state = _STATUS.unpack_from(data, HEADER.size)
-    if reason != _MODIFIED:
-        return None
-    up = not (config & _PORT_DOWN or state & _LINK_DOWN)
-    return name.rstrip(b"\0").decode(errors="replace"), up
+    port = parser.OFPPort.parser(data[: ofp.OFP_PORT_STATUS_SIZE], ofp.OFP_PORT_STATUS_DESC_OFFSET)
+    is_down = port.config & ofp.OFPPC_PORT_DOWN or port.state & ofp.OFPPS_LINK_DOWN
+    return port.name.decode(errors="replace"), not is_down
 
 
-def comes_or_goes(data: bytes) -> bool:
-    """Whether a port status message reports an added or deleted port."""
-    return len(data) > HEADER.size and data[HEADER.size] != _MODIFIED
+def is_port_added_or_deleted(data: bytes) -> bool:
+    """Check whether a port status message reports an added or deleted port."""
+    return len(data) > HEADER.size and data[HEADER.size] != ofp.OFPPR_MODIFY
 
 
 def parse_port_names(body: bytes) -> Iterator[tuple[str, int]]:
-    """(name, OpenFlow number) of each port. Raises MalformedReplyError on invalid lengths."""
-    for _, _, (number, _, name) in records(body, _PORT, "ofp_port", 1):
-        if number <= _MOST:
-            yield name.rstrip(b"\0").decode(errors="replace"), number
+    """Yield the name and the number of each port. Raises MalformedReplyError if a length is invalid."""
+    for head in record_heads(body, _PORT, "ofp_port", 1):
+        port = parser.OFPPort.parser(head, 0)
+        if port.port_no <= ofp.OFPP_MAX:
+            yield port.name.decode(errors="replace"), port.port_no
 
 
 def parse_port_stats(body: bytes) -> Iterator[tuple[int, PortCounts]]:
-    """(OpenFlow number, counters) of each port. Raises MalformedReplyError on invalid lengths."""
-    for _, _, (_, number, *counts) in records(body, _STATS, "ofp_port_stats"):
-        if number <= _MOST:
-            yield number, PortCounts(*(0 if count == _UNKNOWN else count for count in counts))
+    """Yield the number and the counters of each port. Raises MalformedReplyError if a length is invalid."""
+    for head in record_heads(body, _STATS, "ofp_port_stats"):
+        stats = parser.OFPPortStats.parser(head, 0)
+        if stats.port_no <= ofp.OFPP_MAX:
+            counts = (
+                stats.rx_packets,
+                stats.tx_packets,
+                stats.rx_bytes,
+                stats.tx_bytes,
+                stats.rx_dropped,
+                stats.tx_dropped,
+                stats.rx_errors,
+                stats.tx_errors,
+            )
+            yield stats.port_no, PortCounts(*[0 if count == _UNKNOWN else count for count in counts])

@@ -1,66 +1,55 @@
-"""Encode OpenFlow 1.4.1 messages. Flow-mods, which are encoded in bulk, are in `program.py`."""
+"""Build OpenFlow 1.4 requests with the message classes of os-ken.
+
+Three messages are sent in bulk and have their own encoders: flow requests in this module, flow-mods in
+`program.py`, and packet-outs in `packets.py`. docs/design/pipeline.md has the measurements.
+"""
 
 from __future__ import annotations
 
 from enum import IntEnum
 from struct import Struct, pack
+from typing import Any
 
-VERSION = 5
-"""OpenFlow 1.4's version number on the wire."""
+from os_ken.ofproto import nicira_ext
+from os_ken.ofproto import ofproto_v1_4 as ofp
+from os_ken.ofproto import ofproto_v1_4_parser as parser
+from os_ken.ofproto.ofproto_common import NX_EXPERIMENTER_ID
+from os_ken.ofproto.ofproto_protocol import ProtocolDesc
 
-HEADER = Struct(">BBHI")
-"""ofp_header: version, type, length, xid."""
+from vswitchctl.model.meter import MeterValue
+
+VERSION: int = ofp.OFP_VERSION
+
+HEADER = Struct(ofp.OFP_HEADER_PACK_STR)
+"""The header of a message has its version, type, length and xid."""
 
 
 class MessageType(IntEnum):
-    """ofp_type, section 7.1.1."""
+    """The types of the messages that the driver handles as bytes."""
 
-    ERROR = 1
-    EXPERIMENTER = 4
-    SET_CONFIG = 9
-    PACKET_IN = 10
-    PORT_STATUS = 12
-    PACKET_OUT = 13
-    FLOW_MOD = 14
-    MULTIPART_REQUEST = 18
-    MULTIPART_REPLY = 19
-    BARRIER_REQUEST = 20
-    BARRIER_REPLY = 21
-    SET_ASYNC = 28
-    METER_MOD = 29
-    REQUESTFORWARD = 32
-    BUNDLE_CONTROL = 33
-    BUNDLE_ADD_MESSAGE = 34
-
-
-class Multipart(IntEnum):
-    """ofp_multipart_type, section 7.3.5."""
-
-    FLOW = 1
-    TABLE = 3
-    QUEUE = 5
-    METER = 9
-    PORT_STATS = 4
-    METER_CONFIG = 10
-    METER_FEATURES = 11
-    PORT_DESC = 13
-    FLOW_MONITOR = 16
-
-
-MORE = 1
-"""OFPMPF_REPLY_MORE."""
+    ERROR = ofp.OFPT_ERROR
+    EXPERIMENTER = ofp.OFPT_EXPERIMENTER
+    PACKET_IN = ofp.OFPT_PACKET_IN
+    PORT_STATUS = ofp.OFPT_PORT_STATUS
+    PACKET_OUT = ofp.OFPT_PACKET_OUT
+    FLOW_MOD = ofp.OFPT_FLOW_MOD
+    MULTIPART_REQUEST = ofp.OFPT_MULTIPART_REQUEST
+    MULTIPART_REPLY = ofp.OFPT_MULTIPART_REPLY
+    BARRIER_REPLY = ofp.OFPT_BARRIER_REPLY
+    REQUESTFORWARD = ofp.OFPT_REQUESTFORWARD
+    BUNDLE_CONTROL = ofp.OFPT_BUNDLE_CONTROL
+    BUNDLE_ADD_MESSAGE = ofp.OFPT_BUNDLE_ADD_MESSAGE
 
 
 class Bundle(IntEnum):
-    """ofp_bundle_ctrl_type, section 7.3.9.1."""
+    """The requests that control a bundle."""
 
-    OPEN_REQUEST = 0
-    COMMIT_REQUEST = 4
-    DISCARD_REQUEST = 6
+    OPEN_REQUEST = ofp.OFPBCT_OPEN_REQUEST
+    COMMIT_REQUEST = ofp.OFPBCT_COMMIT_REQUEST
+    DISCARD_REQUEST = ofp.OFPBCT_DISCARD_REQUEST
 
 
-NICIRA, _CT_FLUSH_ZONE = 0x00002320, 29
-"""NX_VENDOR_ID, and the subtype of the message among Open vSwitch's extensions."""
+ATOMIC_ORDERED: int = ofp.OFPBF_ATOMIC | ofp.OFPBF_ORDERED
 
 WHOLE_COOKIE = 0xFFFFFFFFFFFFFFFF
 """The mask for an exact match of the cookie."""
@@ -68,121 +57,133 @@ WHOLE_COOKIE = 0xFFFFFFFFFFFFFFFF
 BUFFER = 1 << 18
 """Bytes built at a time: small enough for the cache, large enough for os-ken's send queue of 16 items."""
 
-ATOMIC_ORDERED = 3
-"""OFPBF_ATOMIC | OFPBF_ORDERED."""
+_NXT_CT_FLUSH_ZONE, _NXPIF_NXT_PACKET_IN2 = 29, 2
+"""These constants from nicira-ext.h of Open vSwitch are missing in os-ken."""
 
-_MONITOR_ADD, _MONITOR_REMOVED, _MONITOR_MODIFY = 2, 4, 8
-"""ofp_flow_monitor_flags, section 7.3.5.17."""
+_PROTOCOL = ProtocolDesc(VERSION)
+_EMPTY_MATCH = pack(">HH4x", ofp.OFPMT_OXM, 4)
+
+
+def _serialize(xid: int, request: Any) -> bytes:
+    request.set_xid(xid)
+    request.serialize()
+    return bytes(request.buf)
 
 
 def message(kind: MessageType, xid: int, body: bytes = b"") -> bytes:
+    """Add the header to the encoded body of a bulk message."""
     return HEADER.pack(VERSION, kind, HEADER.size + len(body), xid) + body
 
 
-def barrier(xid: int) -> bytes:
-    return message(MessageType.BARRIER_REQUEST, xid)
+def flow_request(xid: int, table: int = ofp.OFPTT_ALL, cookie: int = 0, mask: int = 0) -> bytes:
+    """Request the flows of a table whose cookies match under the mask.
 
-
-def flush_zone(xid: int, zone: int) -> bytes:
-    """NXT_CT_FLUSH_ZONE of Open vSwitch (nicira-ext.h): delete all entries of a conntrack zone."""
-    return message(MessageType.EXPERIMENTER, xid, pack(">II6xH", NICIRA, _CT_FLUSH_ZONE, zone))
-
-
-def bundle_control(xid: int, bundle: int, what: Bundle) -> bytes:
-    return message(MessageType.BUNDLE_CONTROL, xid, pack(">IHH", bundle, what, ATOMIC_ORDERED))
-
-
-def _match_all() -> bytes:
-    """An empty ofp_match: type OXM, length 4, padded."""
-    return pack(">HH4x", 1, 4)
-
-
-def flow_request(xid: int, table: int = 0xFF, cookie: int = 0, mask: int = 0) -> bytes:
-    """Request every flow of a table, by default of all tables (OFPTT_ALL).
-
-    mask: the bits of the cookie to match; for a whole cookie the switch has an index.
+    The switch has an index for whole cookies, so the driver sends one request for each changed entity.
     """
-    head = pack(">HH4xB3xII4x", Multipart.FLOW, 0, table, 0xFFFFFFFF, 0xFFFFFFFF)
-    return message(MessageType.MULTIPART_REQUEST, xid, head + pack(">QQ", cookie, mask) + _match_all())
+    body = pack(">HH4xB3xII4xQQ", ofp.OFPMP_FLOW, 0, table, ofp.OFPP_ANY, ofp.OFPG_ANY, cookie, mask)
+    return message(MessageType.MULTIPART_REQUEST, xid, body + _EMPTY_MATCH)
+
+
+def barrier(xid: int) -> bytes:
+    """Request a reply after the switch has processed all earlier messages."""
+    return _serialize(xid, parser.OFPBarrierRequest(_PROTOCOL))
+
+
+def bundle_control(xid: int, bundle: int, request: Bundle) -> bytes:
+    """Open, commit or discard an atomic bundle."""
+    return _serialize(xid, parser.OFPBundleCtrlMsg(_PROTOCOL, bundle, request, ATOMIC_ORDERED, []))
 
 
 def table_request(xid: int) -> bytes:
-    """Request the number of flows of each table."""
-    return message(MessageType.MULTIPART_REQUEST, xid, pack(">HH4x", Multipart.TABLE, 0))
+    """Request the number of flows in each table."""
+    return _serialize(xid, parser.OFPTableStatsRequest(_PROTOCOL, flags=0))
 
 
 def port_names_request(xid: int) -> bytes:
-    """Request the description of every port; section 7.3.5.7."""
-    return message(MessageType.MULTIPART_REQUEST, xid, pack(">HH4x", Multipart.PORT_DESC, 0))
+    """Request the description of every port."""
+    return _serialize(xid, parser.OFPPortDescStatsRequest(_PROTOCOL))
 
 
 def port_request(xid: int) -> bytes:
-    """Request the counters of every port (OFPP_ANY); section 7.3.5.6."""
-    return message(MessageType.MULTIPART_REQUEST, xid, pack(">HH4xI4x", Multipart.PORT_STATS, 0, _ANY_PORT))
+    """Request the counters of every port."""
+    return _serialize(xid, parser.OFPPortStatsRequest(_PROTOCOL, flags=0, port_no=ofp.OFPP_ANY))
 
 
-class MeterCommand(IntEnum):
-    """ofp_meter_mod_command, section 7.3.4.4."""
-
-    ADD = 0
-    MODIFY = 1
-    DELETE = 2
-
-
-_ANY_PORT = 0xFFFFFFFF
-"""OFPP_ANY."""
-
-_ALL_METERS = 0xFFFFFFFF
-"""OFPM_ALL."""
+def queue_stats_request(xid: int) -> bytes:
+    """Request the counters of every queue of every port."""
+    return _serialize(xid, parser.OFPQueueStatsRequest(_PROTOCOL))
 
 
 def meter_request(xid: int) -> bytes:
     """Request the configuration of every meter."""
-    return message(
-        MessageType.MULTIPART_REQUEST, xid, pack(">HH4xI4x", Multipart.METER_CONFIG, 0, _ALL_METERS)
-    )
+    return _serialize(xid, parser.OFPMeterConfigStatsRequest(_PROTOCOL))
 
 
 def meter_stats_request(xid: int) -> bytes:
     """Request the counters of every meter."""
-    return message(MessageType.MULTIPART_REQUEST, xid, pack(">HH4xI4x", Multipart.METER, 0, _ALL_METERS))
-
-
-def queue_stats_request(xid: int) -> bytes:
-    """Request the counters of every queue of every port (OFPP_ANY, OFPQ_ALL)."""
-    every = pack(">HH4xII", Multipart.QUEUE, 0, 0xFFFFFFFF, 0xFFFFFFFF)
-    return message(MessageType.MULTIPART_REQUEST, xid, every)
+    return _serialize(xid, parser.OFPMeterStatsRequest(_PROTOCOL))
 
 
 def meter_features_request(xid: int) -> bytes:
     """Request the meter features of the bridge's datapath."""
-    return message(MessageType.MULTIPART_REQUEST, xid, pack(">HH4x", Multipart.METER_FEATURES, 0))
+    return _serialize(xid, parser.OFPMeterFeaturesStatsRequest(_PROTOCOL))
 
 
-def meter_mod(xid: int, command: MeterCommand, identifier: int, value: bytes = b"\0\0") -> bytes:
-    """value: flags (2 bytes) and bands, as `model/meter.py` has it."""
-    return message(
-        MessageType.METER_MOD,
-        xid,
-        command.to_bytes(2, "big") + value[:2] + pack(">I", identifier) + value[2:],
-    )
+def delete_meter(xid: int, meter_id: int) -> bytes:
+    """Delete a meter and the flows that use it."""
+    return _serialize(xid, parser.OFPMeterMod(_PROTOCOL, ofp.OFPMC_DELETE, flags=0, meter_id=meter_id))
 
 
-_FORWARD_REQUESTS = 11
-"""OFPACPT_REQUESTFORWARD_MASTER, section 7.3.10; it counts for equals, too."""
+def set_config(xid: int) -> bytes:
+    """Request whole packets in packet-ins. This also enables packet-ins for a management session."""
+    return _serialize(xid, parser.OFPSetConfig(_PROTOCOL, miss_send_len=ofp.OFPCML_NO_BUFFER))
 
-_METER_MODS = 1 << 1
-"""Of ofp_requestforward_reason, section 7.4.5: OFPRFR_METER_MOD."""
+
+def nicira_message(xid: int, subtype: int, body: bytes) -> bytes:
+    """Build an extension message of Open vSwitch, for which os-ken has no class in OpenFlow 1.4."""
+    return _serialize(xid, parser.OFPExperimenter(_PROTOCOL, NX_EXPERIMENTER_ID, subtype, body))
+
+
+def flush_zone(xid: int, zone: int) -> bytes:
+    """Delete all entries of a conntrack zone."""
+    return nicira_message(xid, _NXT_CT_FLUSH_ZONE, pack(">6xH", zone))
+
+
+def set_packet_in_format(xid: int) -> bytes:
+    """Request packet-ins as NXT_PACKET_IN2, which is the only format with userdata."""
+    return nicira_message(xid, nicira_ext.NXT_SET_PACKET_IN_FORMAT, pack(">I", _NXPIF_NXT_PACKET_IN2))
+
+
+class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
+    """The bands of a meter as its app has encoded them. The switch decides whether they are valid."""
+
+    def __init__(self, data: bytes) -> None:
+        super().__init__(type_=None, len_=len(data))
+        self.data = data
+
+    def serialize(self, buf: bytearray, offset: int) -> None:
+        buf[offset:] = self.data
+
+
+def set_meter(xid: int, meter_id: int, value: MeterValue, *, exists: bool) -> bytes:
+    """Add a meter, or modify the meter if it exists."""
+    command = ofp.OFPMC_MODIFY if exists else ofp.OFPMC_ADD
+    flags, bands = int.from_bytes(value[:2]), [_EncodedBands(value[2:])]
+    return _serialize(xid, parser.OFPMeterMod(_PROTOCOL, command, flags, meter_id, bands))
 
 
 def forward_meter_mods(xid: int) -> bytes:
-    """Subscribe to changes that other controllers make to meters; other asynchronous messages stay as set."""
-    return message(MessageType.SET_ASYNC, xid, pack(">HHI", _FORWARD_REQUESTS, 8, _METER_MODS))
+    """Subscribe to the changes that other controllers make to meters.
+
+    The property for the master role also applies to the equal role (OpenFlow 1.4.1 section 7.3.10).
+    """
+    reasons = parser.OFPAsyncConfigPropReasons(
+        ofp.OFPACPT_REQUESTFORWARD_MASTER, mask=1 << ofp.OFPRFR_METER_MOD
+    )
+    return _serialize(xid, parser.OFPSetAsync(_PROTOCOL, [reasons]))
 
 
 def monitor_request(xid: int, monitor: int) -> bytes:
-    """Monitor flows that others add, remove or modify; this session's own changes come abbreviated."""
-    flags = _MONITOR_ADD | _MONITOR_REMOVED | _MONITOR_MODIFY
-    head = pack(">HH4x", Multipart.FLOW_MONITOR, 0)
-    body = pack(">IIIHBB", monitor, 0xFFFFFFFF, 0xFFFFFFFF, flags, 0xFF, 0)
-    return message(MessageType.MULTIPART_REQUEST, xid, head + body + _match_all())
+    """Subscribe to changes of flows. The switch abbreviates the changes that this session has made."""
+    flags = ofp.OFPFMF_ADD | ofp.OFPFMF_REMOVED | ofp.OFPFMF_MODIFY
+    return _serialize(xid, parser.OFPFlowMonitorRequest(_PROTOCOL, monitor_id=monitor, monitor_flags=flags))
