@@ -7,9 +7,11 @@ or the frame cannot be parsed.
 from __future__ import annotations
 
 from dataclasses import replace
-from struct import pack, pack_into, unpack_from
+from struct import unpack_from
 
-from vswitchctl.pipeline.ip import ARP, ICMP, ICMPV6, IPV4, IPV6, TCP, UDP, IpPacket, read_ip
+from vswitchctl.pipeline import frames
+from vswitchctl.pipeline.frames import Station
+from vswitchctl.pipeline.ip import ICMP, ICMPV6, TCP, UDP, IpPacket, read_ip
 
 PORT_UNREACHABLE = {4: (3, 3), 6: (1, 4)}
 """Version -> type and code: RFC 792; RFC 4443 section 3.1."""
@@ -26,9 +28,6 @@ PACKET_TOO_BIG = {4: (3, 4), 6: (2, 0)}
 LONGEST = {4: 576, 6: 1280}
 """Bytes of the IP packet that holds an error: RFC 1812 section 4.3.2.3; RFC 4443 section 2.4c."""
 
-HOPS = 64
-"""TTL or hop limit of answers: the default of RFC 1700."""
-
 _V4_ERRORS = frozenset({3, 4, 5, 11, 12})
 """Destination Unreachable, Source Quench, Redirect, Time Exceeded, Parameter Problem: RFC 1122 3.2.2."""
 
@@ -37,21 +36,6 @@ _V6_REDIRECT, _V6_FIRST_INFORMATIONAL = 137, 128
 
 _FIN, _SYN, _RST, _ACK = 1, 2, 4, 16
 """RFC 9293 section 3.1."""
-
-_SOLICITED = bytes.fromhex("ff0200000000000000000001ff")
-"""The solicited-node multicast address without the last 24 bits: RFC 4291 section 2.7.1."""
-
-_ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
-"""RFC 4291 section 2.7.1."""
-
-_SOLICITATION, _ADVERTISEMENT, _ND_HOPS = 135, 136, 255
-"""RFC 4861 sections 4.3 and 4.4."""
-
-_ROUTER, _OVERRIDE = 0x80000000, 0x20000000
-"""Flags R and O of an advertisement, RFC 4861 section 4.4."""
-
-_CONTROL = 0xC0
-"""Precedence Internetwork Control, of IPv4's errors: RFC 1812 section 4.3.2.5."""
 
 
 def reject(frame: bytes) -> bytes | None:
@@ -115,11 +99,8 @@ def icmp_error(
 
 def who_has(source_mac: bytes, source_ip: bytes, target_ip: bytes) -> bytes:
     """An ARP request (RFC 826) for an address of 4 bytes; a neighbour solicitation (RFC 4861 4.3) for 16."""
-    if len(target_ip) == 4:
-        body = pack(">HHBBH", 1, IPV4, 6, 4, 1) + source_mac + source_ip + bytes(6) + target_ip
-        return b"\xff" * 6 + source_mac + ARP.to_bytes(2, "big") + body
-    group = _SOLICITED + target_ip[-3:]
-    return _discovery(source_mac, source_ip, group, _SOLICITATION, 0, target_ip + b"\x01\x01")
+    build_request = frames.arp_request if len(target_ip) == 4 else frames.neighbour_solicitation
+    return build_request(Station(source_mac, source_ip), target_ip)
 
 
 def address_announcement(mac: bytes, ip: bytes, *, router: bool = False) -> bytes:
@@ -131,19 +112,7 @@ def address_announcement(mac: bytes, ip: bytes, *, router: bool = False) -> byte
     """
     if len(ip) == 4:
         return who_has(mac, ip, ip)
-    flags = _OVERRIDE | (_ROUTER if router else 0)
-    return _discovery(mac, ip, _ALL_NODES, _ADVERTISEMENT, flags, ip + b"\x02\x01")
-
-
-def _discovery(mac: bytes, source: bytes, group: bytes, kind: int, flags: int, body: bytes) -> bytes:
-    """A neighbour discovery message (RFC 4861) to a multicast address.
-
-    body: ends where the sender's MAC follows.
-    """
-    message = bytearray(pack(">BBHI", kind, 0, 0, flags) + body + mac)
-    pack_into(">H", message, 2, _checksum(_pseudo(source, group, ICMPV6, len(message)) + message))
-    ip = pack(">IHBB", 6 << 28, len(message), ICMPV6, _ND_HOPS) + source + group
-    return b"\x33\x33" + group[-4:] + mac + IPV6.to_bytes(2, "big") + ip + bytes(message)
+    return frames.neighbour_advertisement(Station(mac, ip), router=router)
 
 
 # -- what gets no answer -----------------------------------------------------------------------------------
@@ -190,48 +159,17 @@ def _reset(packet: IpPacket) -> bytes | None:
 
 def _segment(packet: IpPacket, port: int, to: int, seq: int, ack: int, flags: int, window: int) -> bytes:
     """An empty TCP segment to the sender of a packet."""
-    segment = bytearray(pack(">HHIIBBHHH", port, to, seq, ack, 5 << 4, flags, window, 0, 0))
-    pseudo = _pseudo(packet.dst, packet.src, TCP, len(segment))
-    pack_into(">H", segment, 16, _checksum(pseudo + segment))
-    return _frame(packet, packet.dst_mac, packet.dst, TCP, bytes(segment), 0)
+    sender, receiver = Station(packet.dst_mac, packet.dst), Station(packet.src_mac, packet.src)
+    return frames.tcp_segment(sender, receiver, (port, to), seq=seq, ack=ack, flags=flags, window=window)
 
 
 def _error(
     packet: IpPacket, kind: int, code: int, source_mac: bytes, source: bytes, mtu: int = 0
 ) -> bytes | None:
-    """mtu: 32 bits of ICMPv6, and in IPv4 the last 16 of the same 32, of which the others are unused."""
+    """Return an ICMP error that quotes the packet, or None if the standards forbid an error."""
     if not _one_to_one(packet) or _is_error(packet):
         return None
-    head, protocol = (20, ICMP) if packet.version == 4 else (40, ICMPV6)
-    quoted = packet.whole[: LONGEST[packet.version] - head - 8]
-    body = bytearray(pack(">BBHI", kind, code, 0, mtu) + quoted)
-    pseudo = b"" if packet.version == 4 else _pseudo(source, packet.src, ICMPV6, len(body))
-    pack_into(">H", body, 2, _checksum(pseudo + body))
-    return _frame(packet, source_mac, source, protocol, bytes(body), _CONTROL)
-
-
-def _frame(
-    packet: IpPacket, source_mac: bytes, source: bytes, protocol: int, body: bytes, service: int
-) -> bytes:
-    """A frame to the sender of a packet. service: the type of service, of IPv4."""
-    if packet.version == 6:
-        ip = pack(">IHBB", 6 << 28, len(body), protocol, HOPS) + source + packet.src
-        return packet.src_mac + source_mac + IPV6.to_bytes(2, "big") + ip + body
-    head = bytearray(pack(">BBHHHBBH", 0x45, service, 20 + len(body), 0, 0x4000, HOPS, protocol, 0))
-    head += source + packet.src
-    pack_into(">H", head, 10, _checksum(head))
-    return packet.src_mac + source_mac + IPV4.to_bytes(2, "big") + bytes(head) + body
-
-
-def _pseudo(src: bytes, dst: bytes, protocol: int, length: int) -> bytes:
-    """RFC 9293 section 3.1 for IPv4, RFC 8200 section 8.1 for IPv6; they add up to the same."""
-    return src + dst + pack(">II", length, protocol)
-
-
-def _checksum(data: bytes | bytearray) -> int:
-    """RFC 1071."""
-    padded = bytes(data) + bytes(len(data) % 2)
-    total: int = sum(unpack_from(f">{len(padded) // 2}H", padded))
-    while total >> 16:
-        total = (total & 0xFFFF) + (total >> 16)
-    return ~total & 0xFFFF
+    header_bytes = 28 if packet.version == 4 else 48  # The error has an IP header and an ICMP header.
+    quoted = packet.whole[: LONGEST[packet.version] - header_bytes]
+    receiver = Station(packet.src_mac, packet.src)
+    return frames.icmp_error(Station(source_mac, source), receiver, kind, code, quoted, mtu)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from struct import pack
 from typing import Final
 
+from vswitchctl.pipeline import frames
+
 LOOPBACK: Final = 0x9000
 """Ethertype of the Configuration Testing Protocol, which network cards and switches use for such tests."""
 
@@ -18,5 +20,6 @@ def loop_probe(mac: int, to: int) -> bytes:
     to: a MAC that nothing has, so switches flood the frame as they do a broadcast. The storm limits of
     broadcasts, which a loop uses up, do not hold it back.
     """
-    header = to.to_bytes(6, "big") + mac.to_bytes(6, "big") + pack(">H", LOOPBACK)
-    return (header + pack("<HHH", 0, _REPLY, 0) + b"vswitchctl: a loop, if it comes back").ljust(60, b"\0")
+    payload = pack("<HHH", 0, _REPLY, 0) + b"vswitchctl: a loop, if it comes back"
+    frame = frames.ethernet_frame(mac.to_bytes(6), to.to_bytes(6), LOOPBACK, payload)
+    return frame.ljust(frames.MIN_FRAME_BYTES, b"\0")

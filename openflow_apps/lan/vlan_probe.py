@@ -15,6 +15,7 @@ from typing import Final
 from openflow_apps.lan.loop_probe import LOOPBACK
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import VlanResponder
+from vswitchctl.pipeline import frames
 from vswitchctl.pipeline.actions import VID_PRESENT, encoded, in_port, move, output, set_field
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, ETH_TYPE, IN_PORT, VLAN_VID
@@ -62,9 +63,8 @@ def probe_flows(mark: int, port: int, responder: VlanResponder) -> Iterator[Flow
 
 def request(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
     """Return a request that leaves through `port`. The reply has the same token."""
-    tag = b"" if vid is None else b"\x81\0" + vid.to_bytes(2)
-    header = (RESPONDER | peer_station).to_bytes(6) + (PROBER | station).to_bytes(6) + tag
-    frame = header + LOOPBACK.to_bytes(2) + _PAYLOAD + token
+    source, destination = (PROBER | station).to_bytes(6), (RESPONDER | peer_station).to_bytes(6)
+    frame = frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD + token, vid)
     return PacketOut(frame.ljust(64, b"\0"), encoded(output(port)))
 
 

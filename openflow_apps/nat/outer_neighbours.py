@@ -23,6 +23,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import copy_spec, load, load_spec, move, resubmit, set_field
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
+from vswitchctl.pipeline.ip import ETHERNET
 from vswitchctl.pipeline.punt import Opcode, PacketIn, PacketOut, continue_in, tenant_punt
 from vswitchctl.pipeline.registers import (
     ARP_LEARNED,
@@ -181,6 +182,6 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
 def request_neighbour(packet: PacketIn) -> Iterator[PacketOut]:
     """Broadcast an ARP request for the packet's destination in the outer network."""
     gateway, neighbour = packet.register(_GATEWAY_ADDRESS), packet.register(_NEIGHBOUR_ADDRESS)
-    if neighbour != gateway:
+    if neighbour != gateway and len(packet.data) >= ETHERNET:
         frame = who_has(packet.data[6:12], gateway.to_bytes(4), neighbour.to_bytes(4))
         yield continue_in(FLOOD, frame, {NETWORK: packet.register(NETWORK)})

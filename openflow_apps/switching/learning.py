@@ -16,11 +16,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from struct import pack
 
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Membership, Switch, SwitchPort
+from vswitchctl.pipeline import frames
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Template, Var
@@ -70,9 +70,7 @@ def learned_cookie(port: SwitchPort, part: Membership) -> int:
 
 def rarp_announcement(mac: int) -> bytes:
     """A RARP request for its own address (RFC 903), which no host answers: QEMU sends the same."""
-    own = mac.to_bytes(6, "big")
-    question = pack(">HHBBH", 1, 0x0800, 6, 4, 3) + own + bytes(4) + own + bytes(4)
-    return b"\xff" * 6 + own + b"\x80\x35" + question.ljust(46, b"\0")
+    return frames.rarp_request(mac.to_bytes(6))
 
 
 def announcement(mac: int, tag: int, port: int) -> PacketOut:

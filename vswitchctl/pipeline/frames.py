@@ -1,0 +1,147 @@
+"""Build Ethernet frames and ICMP messages with the packet library of os-ken.
+
+Addresses are bytes. A MAC address has 6 bytes, and the length of an IP address selects the IP version.
+`ip.py` parses received frames. Importing os-ken is slow, so a command imports this module only to send
+packets.
+"""
+
+from __future__ import annotations
+
+from socket import AF_INET, AF_INET6, inet_ntop
+from typing import Any, NamedTuple
+
+from os_ken.lib.packet import arp, ethernet, icmp, icmpv6, ipv4, ipv6, packet, tcp, vlan
+from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q
+
+from vswitchctl.pipeline.ip import ARP, ICMP, ICMPV6, IPV4, IPV6, TCP
+
+MIN_FRAME_BYTES = 60
+"""The minimum length of an Ethernet frame without its check sequence."""
+
+_BROADCAST = b"\xff" * 6
+_ETH_TYPE_RARP = 0x8035
+
+_HOP_LIMIT, _ND_HOP_LIMIT = 64, 255
+"""The default of RFC 1700, and the value that RFC 4861 requires for neighbour discovery."""
+
+_DONT_FRAGMENT = 2
+
+_INTERNETWORK_CONTROL = 0xC0
+"""The type of service of ICMP errors: RFC 1812 section 4.3.2.5."""
+
+_ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
+_SOLICITED_NODE_PREFIX = bytes.fromhex("ff0200000000000000000001ff")
+"""RFC 4291 section 2.7.1 defines both multicast addresses."""
+
+_ROUTER_FLAG, _OVERRIDE_FLAG = 4, 1
+"""The flags R and O of a neighbour advertisement: RFC 4861 section 4.4."""
+
+
+class Station(NamedTuple):
+    """The sender or the receiver of a frame."""
+
+    mac: bytes
+    ip: bytes
+
+
+def ethernet_frame(
+    source: bytes, destination: bytes, ethertype: int, payload: bytes, vid: int | None = None
+) -> bytes:
+    """Return a frame without padding. The frame has a VLAN tag if `vid` is given."""
+    if vid is not None:
+        ethertype, payload = ETH_TYPE_8021Q, _serialize(vlan.vlan(vid=vid, ethertype=ethertype), payload)
+    header = ethernet.ethernet(destination.hex(":"), source.hex(":"), ethertype)
+    return bytes(header.serialize(bytearray(), None)) + payload
+
+
+def arp_request(sender: Station, target_ip: bytes) -> bytes:
+    """Return a broadcast ARP request (RFC 826)."""
+    request = _arp_packet(arp.ARP_REQUEST, sender, Station(bytes(6), target_ip))
+    return ethernet_frame(sender.mac, _BROADCAST, ARP, request)
+
+
+def rarp_request(mac: bytes) -> bytes:
+    """Return a broadcast RARP request for the sender's own address (RFC 903)."""
+    sender = Station(mac, bytes(4))
+    request = _arp_packet(arp.ARP_REV_REQUEST, sender, sender)
+    return ethernet_frame(mac, _BROADCAST, _ETH_TYPE_RARP, request).ljust(MIN_FRAME_BYTES, b"\0")
+
+
+def neighbour_solicitation(sender: Station, target_ip: bytes) -> bytes:
+    """Return a multicast neighbour solicitation (RFC 4861 section 4.3)."""
+    option = icmpv6.nd_option_sla(hw_src=sender.mac.hex(":"))
+    body = icmpv6.nd_neighbor(dst=_format_ip(target_ip), option=option)
+    return _discovery_frame(sender, _SOLICITED_NODE_PREFIX + target_ip[-3:], icmpv6.ND_NEIGHBOR_SOLICIT, body)
+
+
+def neighbour_advertisement(sender: Station, *, router: bool) -> bytes:
+    """Return an unsolicited neighbour advertisement to all nodes (RFC 4861 section 7.2.6)."""
+    flags = _OVERRIDE_FLAG | (_ROUTER_FLAG if router else 0)
+    body = icmpv6.nd_neighbor(flags, _format_ip(sender.ip), icmpv6.nd_option_tla(hw_src=sender.mac.hex(":")))
+    return _discovery_frame(sender, _ALL_NODES, icmpv6.ND_NEIGHBOR_ADVERT, body)
+
+
+def tcp_segment(
+    sender: Station, receiver: Station, ports: tuple[int, int], *, seq: int, ack: int, flags: int, window: int
+) -> bytes:
+    """Return a frame with an empty TCP segment. `ports` has the source port and the destination port."""
+    return _ip_frame(sender, receiver, TCP, tcp.tcp(*ports, seq=seq, ack=ack, bits=flags, window_size=window))
+
+
+def icmp_error(sender: Station, receiver: Station, kind: int, code: int, quoted: bytes, mtu: int) -> bytes:
+    """Return a frame with the error "destination unreachable", "time exceeded" or "packet too big"."""
+    if len(sender.ip) == 16:
+        return _ip_frame(sender, receiver, ICMPV6, icmpv6.icmpv6(kind, code, data=mtu.to_bytes(4) + quoted))
+    if kind == icmp.ICMP_TIME_EXCEEDED:
+        body = icmp.TimeExceeded(data=quoted)
+    else:
+        body = icmp.dest_unreach(mtu=mtu, data=quoted)
+    return _ip_frame(sender, receiver, ICMP, icmp.icmp(kind, code, data=body), tos=_INTERNETWORK_CONTROL)
+
+
+def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -> bytes:
+    """Return an echo request for an ICMP socket. The kernel adds the IP header and the ICMPv6 checksum."""
+    if version == 4:
+        return _serialize(icmp.icmp(icmp.ICMP_ECHO_REQUEST, data=icmp.echo(identifier, sequence, payload)))
+    header = bytes([icmpv6.ICMPV6_ECHO_REQUEST, 0, 0, 0])
+    return header + bytes(icmpv6.echo(identifier, sequence, payload).serialize())
+
+
+def _arp_packet(opcode: int, sender: Station, target: Station) -> bytes:
+    addresses = sender.mac.hex(":"), _format_ip(sender.ip), target.mac.hex(":"), _format_ip(target.ip)
+    return _serialize(arp.arp_ip(opcode, *addresses))
+
+
+def _discovery_frame(sender: Station, group_ip: bytes, kind: int, body: Any) -> bytes:
+    group = Station(b"\x33\x33" + group_ip[-4:], group_ip)  # RFC 2464 section 7
+    return _ip_frame(sender, group, ICMPV6, icmpv6.icmpv6(kind, data=body), hop_limit=_ND_HOP_LIMIT)
+
+
+def _ip_frame(
+    sender: Station,
+    receiver: Station,
+    protocol: int,
+    message: Any,
+    *,
+    hop_limit: int = _HOP_LIMIT,
+    tos: int = 0,
+) -> bytes:
+    addresses = {"src": _format_ip(sender.ip), "dst": _format_ip(receiver.ip)}
+    if len(sender.ip) == 4:
+        ethertype, header = (
+            IPV4,
+            ipv4.ipv4(tos=tos, flags=_DONT_FRAGMENT, ttl=hop_limit, proto=protocol, **addresses),
+        )
+    else:
+        ethertype, header = IPV6, ipv6.ipv6(nxt=protocol, hop_limit=hop_limit, **addresses)
+    return ethernet_frame(sender.mac, receiver.mac, ethertype, _serialize(header, message))
+
+
+def _format_ip(address: bytes) -> str:
+    return inet_ntop(AF_INET if len(address) == 4 else AF_INET6, address)
+
+
+def _serialize(*protocols: Any) -> bytes:
+    layers = packet.Packet(protocols=list(protocols))
+    layers.serialize()
+    return bytes(layers.data)
