@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 from struct import unpack_from
 
-from vswitchctl.pipeline import frames
-from vswitchctl.pipeline.frames import Station
+from vswitchctl import frames
+from vswitchctl.frames import Station
 from vswitchctl.pipeline.ip import ICMP, ICMPV6, TCP, UDP, IpPacket, read_ip
 
 PORT_UNREACHABLE = {4: (3, 3), 6: (1, 4)}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from struct import pack
 from typing import Final
 
-from vswitchctl.pipeline import frames
+from vswitchctl import frames
 
 LOOPBACK: Final = 0x9000
 """Ethertype of the Configuration Testing Protocol, which network cards and switches use for such tests."""

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from openflow_apps.lan.loop_probe import LOOPBACK
+from vswitchctl import frames
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import VlanResponder
-from vswitchctl.pipeline import frames
 from vswitchctl.pipeline.actions import VID_PRESENT, encoded, in_port, move, output, set_field
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, ETH_TYPE, IN_PORT, VLAN_VID

@@ -17,10 +17,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from vswitchctl import frames
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Membership, Switch, SwitchPort
-from vswitchctl.pipeline import frames
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Template, Var

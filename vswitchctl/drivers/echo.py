@@ -12,6 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from ipaddress import ip_address
 from typing import Final
 
+from vswitchctl.frames import echo_request
 from vswitchctl.model.state.host_facts import Echo
 from vswitchctl.time_scale import scaled
 
@@ -23,7 +24,6 @@ REPEAT_ROUNDS: Final = 4
 IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PROBE = 10, 23, 3
 """With PROBE, the kernel never fragments a packet and ignores the cached path MTU: ip(7), ipv6(7)."""
 
-REQUEST: Final = {4: 8, 6: 128}
 REPLY: Final = {4: 0, 6: 129}
 """The ICMP types by IP version: RFC 792, and RFC 4443 section 4."""
 
@@ -91,11 +91,8 @@ class _Pinger:
         yield from (self._largest + (1 << step) for step in reversed(range(steps)))
 
     def _request(self, size: int) -> bytes:
-        kind = REQUEST[self._version]
-        total = (kind << 8) + self._identifier + size  # The payload is zeros: RFC 1071.
-        checksum = -total % 0xFFFF if self._version == 4 else 0  # The kernel computes it for ICMPv6.
-        header = _ICMP.pack(kind, 0, checksum, self._identifier, size)
-        return header.ljust(size - IP_HEADER[self._version], b"\0")
+        payload = bytes(max(0, size - IP_HEADER[self._version] - _ICMP.size))
+        return echo_request(self._version, self._identifier, size, payload)
 
     def receive(self) -> None:
         is_raw = self.socket.type == socket.SOCK_RAW

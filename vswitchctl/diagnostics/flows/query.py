@@ -21,10 +21,10 @@ from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.actions import load
+from vswitchctl.pipeline.app import installed_tables
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.fields import IN_PORT
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
-from vswitchctl.pipeline.tables import TABLES
 from vswitchctl.pipeline.words import Names, action_words, match_words
 from vswitchctl.topology.nearest import one_of
 
@@ -131,7 +131,7 @@ class Selection:
 
 def _table_ids(text: str) -> frozenset[int]:
     """By names or numbers, with commas."""
-    ids = {table.name: table.id for table in TABLES}
+    ids = {table.name: table.id for table in installed_tables().values()}
     table_ids = set()
     for word in text.split(","):
         if word.isdigit() and int(word) < 255:

@@ -21,7 +21,7 @@ from vswitchctl.feature import load_hooks
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.health import Health, HealthView, ReadHealth, is_switch_stopped
-from vswitchctl.pipeline.tables import BY_ID
+from vswitchctl.pipeline.words import table_word
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 
@@ -78,7 +78,7 @@ class Collector:
     def _bridges(self, last: Pass, counts: Counts) -> Iterator[Metric]:
         owners = {name: spec.owner.topology for name, spec in sorted(last.desired.ovs.bridges.items())}
         flows = [
-            ((owners[name], name, BY_ID[table].name if table in BY_ID else str(table)), float(count))
+            ((owners[name], name, table_word(table)), float(count))
             for name, bridge_counts in sorted(counts.items())
             if name in owners
             for table, count in sorted(bridge_counts.flows.items())

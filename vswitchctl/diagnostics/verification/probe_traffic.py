@@ -24,6 +24,7 @@ from vswitchctl.diagnostics.verification.probe import NOT_NOW, QUIET, RETRY, TIM
 from vswitchctl.diagnostics.verification.reachability import Family, first_addresses
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
+from vswitchctl.frames import echo_request
 from vswitchctl.model.topology import Interface, Namespace, Topology, split_end
 from vswitchctl.topology.queries.traffic_classes import (
     ECHO,
@@ -239,10 +240,7 @@ class _Exchange:
             self._senders[ask.source, traffic.version, UDP].sendto(data, (ask.address, traffic.port))
         else:
             sock = self._senders[ask.source, traffic.version, ECHO[traffic.version]]
-            head = struct.pack("!BBHHH", ECHO[traffic.version], 0, 0, self._ident, number & 0xFFFF)
-            if traffic.version == 4:
-                head = head[:2] + struct.pack("!H", _checksum(head + data)) + head[4:]
-            sock.sendto(head + data, (ask.address, 0))
+            sock.sendto(echo_request(traffic.version, self._ident, number & 0xFFFF, data), (ask.address, 0))
 
     def _connect(self, number: int, ask: Ask) -> None:
         """Once; again where it could not begin yet. The kernel retransmits what is lost."""
@@ -383,12 +381,3 @@ def _shuffled(ports: range) -> Iterator[int]:
     first = secrets.randbelow(len(ports))
     yield from ports[first:]
     yield from ports[:first]
-
-
-def _checksum(data: bytes) -> int:
-    """RFC 1071."""
-    data += bytes(len(data) % 2)
-    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
-    while total >> 16:
-        total = (total & 0xFFFF) + (total >> 16)
-    return ~total & 0xFFFF

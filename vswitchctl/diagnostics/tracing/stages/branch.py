@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.pipeline.tables import CLASSIFY, FLOOD, LEARNED_IDS, Table
+from vswitchctl.pipeline.app import find_table, is_learned_table
+from vswitchctl.pipeline.tables import CLASSIFY, FLOOD, Table
 from vswitchctl.pipeline.trace_text import TraceStep
 
 _NEXT_TABLE = re.compile(r"(?:goto_table:|resubmit\(,|[(,]table=)(\d+)")
@@ -32,7 +33,7 @@ def _without_other_copies(walk: Walk, last: int) -> list[int]:
     branch: list[int] = []
     for number in walk.way_to(last):
         step = walk.steps[number]
-        if step.table in LEARNED_IDS and number != last:
+        if is_learned_table(step.table) and number != last:
             continue
         if branch and not _follows(walk.steps[branch[-1]], step):
             floods = [
@@ -55,8 +56,13 @@ def _next_ids(step: TraceStep) -> set[int]:
 
 
 def leads_to(step: TraceStep, *tables: Table) -> bool:
-    """Check whether the actions of a step send the packet to one of these tables."""
-    return not _next_ids(step).isdisjoint(table.id for table in tables)
+    """Check whether the actions of a step send the packet to one of these tables.
+
+    An inserted table counts as the first built-in table of its stage.
+    """
+    targets = filter(None, map(find_table, _next_ids(step)))
+    target_ids = {target.stage.entry_id if target.stage else target.id for target in targets}
+    return not target_ids.isdisjoint(table.id for table in tables)
 
 
 def is_flood(step: TraceStep) -> bool:

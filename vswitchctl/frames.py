@@ -1,8 +1,8 @@
 """Build Ethernet frames and ICMP messages with the packet library of os-ken.
 
 Addresses are bytes. A MAC address has 6 bytes, and the length of an IP address selects the IP version.
-`ip.py` parses received frames. Importing os-ken is slow, so a command imports this module only to send
-packets.
+`pipeline/ip.py` parses received frames. Importing os-ken is slow, so a command imports this module only
+if the command sends packets.
 """
 
 from __future__ import annotations
@@ -11,9 +11,8 @@ from socket import AF_INET, AF_INET6, inet_ntop
 from typing import Any, NamedTuple
 
 from os_ken.lib.packet import arp, ethernet, icmp, icmpv6, ipv4, ipv6, packet, tcp, vlan
-from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q
-
-from vswitchctl.pipeline.ip import ARP, ICMP, ICMPV6, IPV4, IPV6, TCP
+from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IP, ETH_TYPE_IPV6
+from os_ken.lib.packet.in_proto import IPPROTO_ICMP, IPPROTO_ICMPV6, IPPROTO_TCP
 
 MIN_FRAME_BYTES = 60
 """The minimum length of an Ethernet frame without its check sequence."""
@@ -57,7 +56,7 @@ def ethernet_frame(
 def arp_request(sender: Station, target_ip: bytes) -> bytes:
     """Return a broadcast ARP request (RFC 826)."""
     request = _arp_packet(arp.ARP_REQUEST, sender, Station(bytes(6), target_ip))
-    return ethernet_frame(sender.mac, _BROADCAST, ARP, request)
+    return ethernet_frame(sender.mac, _BROADCAST, ETH_TYPE_ARP, request)
 
 
 def rarp_request(mac: bytes) -> bytes:
@@ -85,18 +84,24 @@ def tcp_segment(
     sender: Station, receiver: Station, ports: tuple[int, int], *, seq: int, ack: int, flags: int, window: int
 ) -> bytes:
     """Return a frame with an empty TCP segment. `ports` has the source port and the destination port."""
-    return _ip_frame(sender, receiver, TCP, tcp.tcp(*ports, seq=seq, ack=ack, bits=flags, window_size=window))
+    return _ip_frame(
+        sender, receiver, IPPROTO_TCP, tcp.tcp(*ports, seq=seq, ack=ack, bits=flags, window_size=window)
+    )
 
 
 def icmp_error(sender: Station, receiver: Station, kind: int, code: int, quoted: bytes, mtu: int) -> bytes:
     """Return a frame with the error "destination unreachable", "time exceeded" or "packet too big"."""
     if len(sender.ip) == 16:
-        return _ip_frame(sender, receiver, ICMPV6, icmpv6.icmpv6(kind, code, data=mtu.to_bytes(4) + quoted))
+        return _ip_frame(
+            sender, receiver, IPPROTO_ICMPV6, icmpv6.icmpv6(kind, code, data=mtu.to_bytes(4) + quoted)
+        )
     if kind == icmp.ICMP_TIME_EXCEEDED:
         body = icmp.TimeExceeded(data=quoted)
     else:
         body = icmp.dest_unreach(mtu=mtu, data=quoted)
-    return _ip_frame(sender, receiver, ICMP, icmp.icmp(kind, code, data=body), tos=_INTERNETWORK_CONTROL)
+    return _ip_frame(
+        sender, receiver, IPPROTO_ICMP, icmp.icmp(kind, code, data=body), tos=_INTERNETWORK_CONTROL
+    )
 
 
 def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -> bytes:
@@ -114,7 +119,7 @@ def _arp_packet(opcode: int, sender: Station, target: Station) -> bytes:
 
 def _discovery_frame(sender: Station, group_ip: bytes, kind: int, body: Any) -> bytes:
     group = Station(b"\x33\x33" + group_ip[-4:], group_ip)  # RFC 2464 section 7
-    return _ip_frame(sender, group, ICMPV6, icmpv6.icmpv6(kind, data=body), hop_limit=_ND_HOP_LIMIT)
+    return _ip_frame(sender, group, IPPROTO_ICMPV6, icmpv6.icmpv6(kind, data=body), hop_limit=_ND_HOP_LIMIT)
 
 
 def _ip_frame(
@@ -129,11 +134,11 @@ def _ip_frame(
     addresses = {"src": _format_ip(sender.ip), "dst": _format_ip(receiver.ip)}
     if len(sender.ip) == 4:
         ethertype, header = (
-            IPV4,
+            ETH_TYPE_IP,
             ipv4.ipv4(tos=tos, flags=_DONT_FRAGMENT, ttl=hop_limit, proto=protocol, **addresses),
         )
     else:
-        ethertype, header = IPV6, ipv6.ipv6(nxt=protocol, hop_limit=hop_limit, **addresses)
+        ethertype, header = ETH_TYPE_IPV6, ipv6.ipv6(nxt=protocol, hop_limit=hop_limit, **addresses)
     return ethernet_frame(sender.mac, receiver.mac, ethertype, _serialize(header, message))
 
 
