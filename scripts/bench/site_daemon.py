@@ -17,7 +17,7 @@ gc.disable()  # As in `vswitchctl run`.
 
 from stand_ins import Devices, NetlinkStandIn, OvsStandIn
 
-from vswitchctl.daemon import main, process, serving, switch
+from vswitchctl.daemon import loop_setup, main, process, serving, switch
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.settings import Settings
@@ -34,7 +34,7 @@ def run(settings: Settings, reads: Path) -> None:
 
         devices = Devices()
         vars(switch).update(OpenFlowDriver=Counting, OvsdbDriver=lambda *_, **__: OvsStandIn(devices))
-        vars(main).update(NetlinkDriver=lambda **_: NetlinkStandIn(devices))
+        vars(loop_setup).update(NetlinkDriver=lambda **_: NetlinkStandIn(devices))
         vars(serving).update(say_ready=lambda: print("ready", flush=True))
         with closing(switch.Switch(settings)) as opened:
             gc.freeze()

@@ -213,7 +213,7 @@ class Here(Membership):
     """The reports of a host with one domain."""
 
     def __init__(self, host: str, database: IntentDatabase) -> None:
-        super().__init__(host, database, SimpleNamespace(domains=self), Journal(), lambda _: False)
+        super().__init__(host, database, SimpleNamespace(domains=self), Journal().record, lambda _: False)
         self.migrated = False
 
     def look(self, *, active: bool) -> None:

@@ -52,39 +52,43 @@ class Host:
 
     def __init__(
         self,
-        host: str,
+        *,
+        name: str,
         store: Database,
+        local_store: Database,
         loop: LoopHandle,
         apps: Sequence[App],
-        log: AclLog,
+        acl_log: AclLog,
         appctl: Unixctl,
-        instruments: Instruments | None = None,
-        doctor: Callable[[bool], tuple[FindingView, ...]] = lambda _: (),
-        here: Database | None = None,
-        peers: Peers | None = None,
-        hand_over: Callable[[str, str, str], None] = lambda *_: None,
-        aborted: Callable[[str], None] = lambda _: None,
-        process_problems: Callable[[], tuple[str, ...]] = tuple,
-        settings: Callable[[], Settings] = Settings,
+        instruments: Instruments,
+        doctor: Callable[[bool], tuple[FindingView, ...]],
+        peers: Peers,
+        hand_over: Callable[[str, str, str], None],
+        aborted: Callable[[str], None],
+        process_problems: Callable[[], tuple[str, ...]],
+        settings: Callable[[], Settings],
     ) -> None:
-        """here: the intent of this host alone, for requests about it; `store` would first load the rest.
+        """Create the capabilities.
 
-        hand_over, aborted: see `MigrationCoordinator`. process_problems: see `HostView.problems`.
+        Requests about this host read `local_store`, because `store` would first load all other topologies.
+        `hand_over` and `aborted` come from `MigrationCoordinator`. `process_problems` returns the value of
+        `HostView.problems`.
         """
-        here = here or store
-        self.name = host
-        self.inventory = ObservedService(host, store, loop, here, peers, process_problems)
+        self.name = name
+        self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
         self.store = store
         self.planner = Planner(store.read, loop, apps, store.hosts)
-        self.acl_log = log
+        self.acl_log = acl_log
         self._doctor, self._loop = doctor, loop
-        running = Operations(loop, log.journal)
-        self.operations = Everywhere(host, running, store)
-        self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, log.journal)
+        running = Operations(loop, acl_log.journal)
+        self.operations = Everywhere(name, running, store)
+        self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
         self.node_check = NodeCheck(store, loop)
-        self.vms = VmService(here, loop)
-        self.migration = MigrationStarter(host, here.read, self.vms.libvirt, store, peers, hand_over, aborted)
-        self.flows = FlowService(here, loop)
+        self.vms = VmService(local_store, loop)
+        self.migration = MigrationStarter(
+            name, local_store.read, self.vms.libvirt, store, peers, hand_over, aborted
+        )
+        self.flows = FlowService(local_store, loop)
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)
         self.acl_counters = AclCounterService(store.read, loop)
@@ -99,20 +103,19 @@ class Host:
             loop=loop,
             appctl=appctl,
             peers=peers,
-            read_intent=here.read,
+            read_intent=local_store.read,
             read_names=self.flows.names,
             mac_table=self.mac_table,
         )
         self.health, self.fault_detectors = create_health_checks(sources, process_problems)
         self.traces = TraceService(self.flows, loop, appctl, peers, store.read, self.health.views)
         self.live_drops = LiveService(self.flows, loop, appctl)
-        self.outgoing = ConnectionSender(here.read, loop, appctl)
+        self.outgoing = ConnectionSender(local_store.read, loop, appctl)
         self.counters = CounterService(self.flows, loop)
-        instruments = instruments or Instruments()
         self.collector = Collector(
-            self.counters, loop, store, running.running, log.journal, instruments, self.health.views
+            self.counters, loop, store, running.running, acl_log.journal, instruments, self.health.views
         )
-        self.protections = ProtectionService(here.read, loop)
+        self.protections = ProtectionService(local_store.read, loop)
         self.verification = VerifyService(
             self.flows, loop, appctl, peers, store.read, self.protections.views, self.health.views
         )

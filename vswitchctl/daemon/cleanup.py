@@ -14,12 +14,16 @@ from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
 from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
+from vswitchctl.pipeline.app import load_apps
 from vswitchctl.reconcile.device_diff import plan_wiring
 from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 
 SWITCH_TIMEOUT = scaled(60.0)
 """Seconds that ovs-vswitchd may take to release the devices of its ports."""
+
+REMOTE_SWITCH_TIMEOUT = scaled(10.0)
+"""Seconds that the clean-up of remote switches may take."""
 
 NO_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
 
@@ -32,9 +36,7 @@ def delete_networks(settings: Settings) -> list[str]:
     settings.make_directories()
     has_switch, has_libvirt = _start_switch(settings), _can_load_libvirt()
     if has_switch and has_libvirt:
-        from vswitchctl.daemon.main import remove_networks
-
-        return remove_networks(settings)
+        return _delete_with_loop(settings)
     with single_instance():
         foreign = _delete_libvirt_networks(settings) if has_libvirt else ForeignDevices(has_all_uplinks=True)
         return _delete_devices(settings, has_switch, foreign)
@@ -58,6 +60,33 @@ def _can_load_libvirt() -> bool:
     except ImportError:
         return False
     return True
+
+
+def _delete_with_loop(settings: Settings) -> list[str]:
+    """Run the reconcile loop without topologies, so that it deletes everything with our ownership mark."""
+    # These modules need libvirt's library, which may be missing when this file is imported.
+    from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
+    from vswitchctl.daemon.switch import Switch
+    from vswitchctl.features.libvirt_networks.membership import remove_own_networks
+    from vswitchctl.reconcile.remote.switches import Unreported
+
+    with ExitStack() as stack:
+        stack.enter_context(single_instance())
+        switch = stack.enter_context(closing(Switch(settings, served=False)))
+        loop = create_loop(
+            switch=switch, store=Unreported(dict), apps=load_apps(), notifier=ChangeNotifier(), stack=stack
+        )
+        last_pass = loop.finish(REMOTE_SWITCH_TIMEOUT)
+        if not last_pass.stale:
+            loop.ovs.set_zone_timeouts({})
+        if loop.domains is not None:
+            remove_own_networks(loop.domains)
+    failures = [
+        f"{owner.text}: {reason}"
+        for outcome in last_pass.outcomes.values()
+        for owner, reason in outcome.failures.items()
+    ]
+    return [last_pass.stale, *failures] if last_pass.stale else failures
 
 
 def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevices) -> list[str]:

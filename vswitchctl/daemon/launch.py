@@ -16,7 +16,8 @@ from contextlib import closing
 from pathlib import Path
 
 from vswitchctl import config_file
-from vswitchctl.daemon.service import Service, notify_systemd
+from vswitchctl.daemon.readiness import READY_FD
+from vswitchctl.daemon.service import Service
 from vswitchctl.drivers.dnsmasq.instance import end_services
 from vswitchctl.drivers.host_ports import moved_devices
 from vswitchctl.drivers.ovsdb.place import start_remedy
@@ -27,9 +28,6 @@ from vswitchctl.drivers.processes.supervisor_process import start_supervisor, st
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.settings import PREFIX, Settings, answers
 from vswitchctl.time_scale import scaled
-
-READY_FD = "VSWITCHCTL_READY_FD"
-"""Environment variable with a file descriptor, to which the daemon writes one line once it is ready."""
 
 LAST_SECONDS = scaled(30.0)
 """Timeout for a failed daemon to end."""
@@ -224,20 +222,6 @@ def _spawn(settings: Settings) -> None:
             raise UserError(
                 f"the daemon exited during startup: {_last_line(log)}", f"read the log file {log}"
             )
-
-
-def started_by_up() -> bool:
-    """In the daemon, until it is ready: whether `up` started it, and so also a supervisor."""
-    return READY_FD in os.environ
-
-
-def say_ready() -> None:
-    """In the daemon: notify `up` or systemd that it is ready, if that started it."""
-    notify_systemd("READY=1")
-    descriptor = os.environ.pop(READY_FD, None)
-    if descriptor is not None:
-        os.write(int(descriptor), b"ready\n")
-        os.close(int(descriptor))
 
 
 def _last_line(log: Path) -> str:

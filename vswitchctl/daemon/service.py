@@ -1,13 +1,10 @@
-"""The daemon as a service of systemd: find, start and stop it, and report that it is ready."""
+"""The daemon as a service of systemd: find, start and stop it."""
 
 from __future__ import annotations
 
-import os
 import shutil
-import socket
 import subprocess
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -21,9 +18,6 @@ BOOTED: Final = Path("/run/systemd/system")
 
 COMMAND_SECONDS: Final = scaled(400.0)
 """Timeout of systemctl: above TimeoutStartSec= of the unit."""
-
-NOTIFY: Final = "NOTIFY_SOCKET"
-"""Environment variable of a service of Type=notify: sd_notify(3)."""
 
 
 class Service:
@@ -96,14 +90,3 @@ def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
         timeout=COMMAND_SECONDS,
         check=False,
     )
-
-
-def notify_systemd(state: str) -> None:
-    """Report a state such as READY=1 to systemd, if it started this process: sd_notify(3)."""
-    address = os.environ.get(NOTIFY, "")
-    if not address:
-        return
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender, suppress(OSError):
-        # '@' stands for the NUL byte of an abstract socket: sd_notify(3), "Notes".
-        sender.connect(f"\0{address[1:]}" if address.startswith("@") else address)
-        sender.sendall(state.encode())

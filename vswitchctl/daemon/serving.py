@@ -1,100 +1,147 @@
-"""The daemon above its reconcile loop: capabilities, what reacts to changes, and the API.
+"""Start the background workers of the daemon, and serve its API.
 
 The daemon imports this once the loop runs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING
+from functools import partial
 
 from vswitchctl.api.app import create_app
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.limits import limits_of
 from vswitchctl.api.http.server import Tcp, serve
+from vswitchctl.api.http.tls import TlsFiles
+from vswitchctl.cluster.liveness import is_daemon_working
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.own_member import ANSWER_SECONDS, OwnMember
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.daemon.launch import say_ready
+from vswitchctl.daemon.loop_setup import ChangeNotifier
+from vswitchctl.daemon.readiness import say_ready
 from vswitchctl.diagnostics.doctor.collect import Doctor
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
+from vswitchctl.drivers.ovsdb.place import OvsPlace
 from vswitchctl.drivers.processes.unixctl import Unixctl
-from vswitchctl.features.conntrack.revoked_connections import Revoked
-from vswitchctl.features.conntrack.small_fragments import SmallFragments
-from vswitchctl.features.conntrack.zone_limits import FairShare
-from vswitchctl.features.lan.gateway_announcements import GatewayAnnouncer
-from vswitchctl.features.lan.mac_announcements import LanEntryAnnouncer
-from vswitchctl.features.lan.stopped_standbys import StoppedStandbys
-from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus
-from vswitchctl.features.libvirt_networks.leases import LeasePublisher
-from vswitchctl.features.libvirt_networks.membership import Membership
-from vswitchctl.features.nat.standby_connections import TranslationStandby
-from vswitchctl.features.nat.udp_timeouts import NatTimeouts
-from vswitchctl.features.routing.announcements import AddressAnnouncer
-from vswitchctl.migration.arrived_vms import Announcer
+from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.reporter import Reporter
+from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
 from vswitchctl.migration.incoming import ConnectionReceiver
-from vswitchctl.migration.lost_hosts import Holders, answering
+from vswitchctl.migration.lost_hosts import LostHosts
+from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
 from vswitchctl.planning.unconfirmed_rollback import UnconfirmedChanges
+from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, create_feature_workers
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.settings import Settings
 
-if TYPE_CHECKING:
-    from vswitchctl.daemon.main import Core, Listening, Mark
 
+def serve_api(
+    *,
+    settings: Settings,
+    apps: Sequence[App],
+    place: OvsPlace,
+    loop: LoopHandle,
+    local_store: IntentDatabase,
+    site_store: Database,
+    reporter: Reporter,
+    acl_log: AclLog,
+    instruments: Instruments,
+    restart_events: RestartEvents,
+    notifier: ChangeNotifier,
+    listening: Sequence[tuple[tuple[str, ...], TlsFiles]],
+    stack: ExitStack,
+) -> None:
+    """Start the background workers, and serve the API until SIGTERM or SIGINT. `stack` closes the workers.
 
-def serve_api(core: Core, mark: Mark, listening: Listening, stack: ExitStack) -> None:
-    """Serve the API until SIGTERM or SIGINT, with all that reacts to passes of the loop.
-
-    `stack` closes it.
+    `local_store` has the topologies with a part on this host, and `site_store` has all topologies.
     """
-    settings, apps, place, loop, store, whole, reporter, log, instruments, restart_events = core
-    limits = limits_of(settings)
-    appctl, doctor = Unixctl(place.rundir), Doctor(place, store, loop)
-    peers = Peers(settings.host, whole.hosts, Directory(settings.pki_dir), addressed=store.hosts)
+    limits, appctl, journal = limits_of(settings), Unixctl(place.rundir), acl_log.journal
+    peers = Peers(
+        host=settings.host,
+        hosts=site_store.hosts,
+        pki=Directory(settings.pki_dir),
+        addressed=local_store.hosts,
+    )
     stack.callback(peers.close)
-    migrations = MigrationHistory(
-        *(settings.host, store, reporter.keep_migrations, log.journal, instruments),
-        lambda domain, since: None if loop.domains is None else loop.domains.paused(domain, since),
+    context = RuntimeContext(
+        loop=loop,
+        store=local_store,
+        peers=peers,
+        appctl=appctl,
+        record_event=journal.record,
+        subscribe=notifier.subscribe,
     )
-    announcer = Announcer(settings.host, loop, peers)
-    arriving = ConnectionReceiver(store.read, loop, peers, appctl)
-    holders = Holders(settings.host, answering(peers))
-    mover, membership = (
-        MigrationCoordinator(settings.host, store, loop, migrations, announcer, arriving, holders),
-        Membership(settings.host, store, loop, log.journal, answering(peers)),
-    )
+    coordinator = _create_migration_coordinator(context, reporter, journal, instruments)
     host = Host(
-        *(settings.host, whole, loop, apps, log, appctl, instruments, doctor, store, peers),
-        *(mover.send, mover.aborted, _problems(settings, restart_events, stack), lambda: place.settings),
+        name=settings.host,
+        store=site_store,
+        local_store=local_store,
+        loop=loop,
+        apps=apps,
+        acl_log=acl_log,
+        appctl=appctl,
+        instruments=instruments,
+        doctor=Doctor(place, local_store, loop),
+        peers=peers,
+        hand_over=coordinator.send,
+        aborted=coordinator.aborted,
+        process_problems=_problems(settings, restart_events, stack),
+        settings=lambda: place.settings,
     )
-    mark.also = (mover.wake, membership.wake)
-    for one in (
-        *(membership, mover, Revoked(store.read, loop, appctl), FairShare(store.read, loop, appctl)),
-        *(
-            SmallFragments(loop, appctl),
-            NatTimeouts(store.read, loop),
-            AddressAnnouncer(store.read, loop),
-            GatewayAnnouncer(loop),
-            StoppedStandbys(settings.host, store.read, loop, answering(peers)),
-            LanEntryAnnouncer(store.read, loop),
-            TranslationStandby(store.read, loop, peers, appctl),
+    notifier.subscribe(coordinator.wake)
+    workers: list[BackgroundWorker] = [
+        coordinator,
+        *create_feature_workers(context),
+        FaultEvents(detectors=host.fault_detectors, journal=journal, instruments=instruments),
+        UnconfirmedChanges(
+            host=settings.host,
+            store=local_store,
+            roll_back=host.writer.roll_back_unconfirmed,
+            journal=journal,
         ),
-        FaultEvents(detectors=host.fault_detectors, journal=log.journal, instruments=instruments),
-        DeviceMtus(store.read, loop),
-        LeasePublisher(store.read, loop),
-        UnconfirmedChanges(settings.host, store, host.writer.roll_back_unconfirmed, log.journal),
-    ):
-        stack.callback(one.close)
-        loop.watch(one)
-        one.start()
-    app = create_app(host, TokenService(store), limits, peers)
+    ]
+    for worker in workers:
+        stack.callback(worker.close)
+        if isinstance(worker, Watcher):
+            loop.watch(worker)
+        worker.start()
+    app = create_app(host, TokenService(local_store), limits, peers)
     tcp = [Tcp(addresses, files) for addresses, files in listening]
     serve(app, settings.api_socket, ready=say_ready, tcp=tcp, limits=limits)
+
+
+def _create_migration_coordinator(
+    context: RuntimeContext, reporter: Reporter, journal: Journal, instruments: Instruments
+) -> MigrationCoordinator:
+    loop, store, peers = context.loop, context.store, context.peers
+    history = MigrationHistory(
+        host=loop.host,
+        store=store,
+        keep=reporter.keep_migrations,
+        journal=journal,
+        instruments=instruments,
+        paused=lambda domain, since: None if loop.domains is None else loop.domains.paused(domain, since),
+    )
+    return MigrationCoordinator(
+        host=loop.host,
+        store=store,
+        loop=loop,
+        migrations=history,
+        arrived_vms=ArrivedVms(host=loop.host, loop=loop, peers=peers),
+        arriving=ConnectionReceiver(read=store.read, loop=loop, peers=peers, appctl=context.appctl),
+        lost_hosts=LostHosts(host=loop.host, answers=partial(is_daemon_working, peers)),
+    )
 
 
 def _problems(settings: Settings, restarts: RestartEvents, stack: ExitStack) -> Callable[[], tuple[str, ...]]:

@@ -22,8 +22,13 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import link_name, links_of, split_end
+from vswitchctl.model.topology import links_of, split_end
 from vswitchctl.model.views.connections import MacView
+from vswitchctl.reconcile.announcer import (
+    Frames,
+    announce_now,
+    link_ports,
+)
 from vswitchctl.reconcile.handle import LoopHandle
 
 LOG = logging.getLogger(__name__)
@@ -47,8 +52,11 @@ class _Behind:
 
 
 @dataclass(slots=True)
-class Announcer:
-    """For the mover's thread alone."""
+class ArrivedVms:
+    """Finds the VMs to announce. Only the thread of the migration coordinator may use this object.
+
+    The frames are sent in that thread, because any delay would add to the downtime of the VM.
+    """
 
     host: str
     loop: LoopHandle
@@ -61,7 +69,7 @@ class Announcer:
         """Whether guests may come with others nested in them."""
         return bool(self._behind)
 
-    def look(self, guests: Iterable[Guest], intent: Intent) -> Mapping[_Key, int]:
+    def announce_new(self, guests: Iterable[Guest], intent: Intent) -> Mapping[_Key, int]:
         """Announce guests that came to this host; returns the number of learned MACs behind each."""
         guests, announced = tuple(guests), {}
         if self._known is None:  # guests that never migrated need no announcement
@@ -108,25 +116,24 @@ class Announcer:
     def _announce(self, guest: Guest, stored: Stored) -> int:
         """Its ports have accepted frames since before it ran here."""
         behind = self._behind.pop(_key(guest), _Behind({}, 0.0)).macs
-        for end, (bridge, port) in self._ports(guest, stored):
-            tag = stored.tags[stored.topology.endpoints()[end].network]
-            macs = (mac_number(stored.topology.endpoint_mac(end)), *behind.get(end, ()))
-            frames = [announcement(mac, tag, port) for mac in macs]
-            self.loop.openflow.send_frames(bridge, frames)
+        announce_now(self.loop, self._build_frames(guest, stored, behind))
         return sum(map(len, behind.values()))
 
-    def _ports(self, guest: Guest, stored: Stored) -> Iterator[tuple[str, tuple[str, int]]]:
-        """Interface, and bridge and number of its port."""
-        last = self.loop.snapshot().last_pass
-        numbers = {} if last.ovs is None else last.ovs.ofports
+    def _build_frames(
+        self, guest: Guest, stored: Stored, learned_macs: Mapping[str, list[int]]
+    ) -> Iterator[Frames]:
+        topology = stored.topology
         links = {
-            Owner(guest.topology, f"links/{link_name(link)}"): end
-            for end, _, link in links_of(stored.topology, guest.node)
-            if stored.topology.interface(end) is not None
+            endpoint: link
+            for endpoint, _, link in links_of(topology, guest.node)
+            if topology.interface(endpoint) is not None
         }
-        for key, spec in last.desired.ovs.ports.items():
-            if spec.owner in links and key in numbers:
-                yield links[spec.owner], (key.bridge, numbers[key])
+        last_pass = self.loop.snapshot().last_pass
+        for bridge, endpoint, port in link_ports(guest.topology, links.values(), last_pass):
+            if endpoint in links:
+                tag = stored.tags[topology.endpoints()[endpoint].network]
+                macs = (mac_number(topology.endpoint_mac(endpoint)), *learned_macs.get(endpoint, ()))
+                yield Frames(bridge, [announcement(mac, tag, port) for mac in macs])
 
 
 def _key(guest: Guest) -> _Key:

@@ -14,11 +14,11 @@ from vswitchctl.drivers.conntrack.select import REFRESH
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import same
-from vswitchctl.migration.arrived_vms import Announcer
+from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.departed import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, port_flows
 from vswitchctl.migration.incoming import ConnectionReceiver
-from vswitchctl.migration.lost_hosts import Holders
+from vswitchctl.migration.lost_hosts import LostHosts
 from vswitchctl.migration.machines import Machines
 from vswitchctl.migration.namespaces import namespaces
 from vswitchctl.migration.state_machine import Guest, desired_reports
@@ -44,9 +44,9 @@ class MigrationCoordinator(Watcher):
     store: IntentDatabase
     loop: LoopHandle
     migrations: MigrationHistory
-    announcer: Announcer
+    arrived_vms: ArrivedVms
     arriving: ConnectionReceiver
-    holders: Holders
+    lost_hosts: LostHosts
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
     _machines: Machines = field(init=False)
@@ -95,13 +95,13 @@ class MigrationCoordinator(Watcher):
             sent = dict(self._sent)
         moves, arrivals = self.store.guests_on_their_way()
         coming = self.arriving.expected() | self.migrations.under_way()
-        machines = self.holders.look(self._guests(moves, arrivals, coming))
+        machines = self.lost_hosts.mark_lost(self._guests(moves, arrivals, coming))
         guests = [*machines, *self._namespaces(moves, sent, coming)]
         self.migrations.begin(guests)
         self._ask_incoming(guests)
         now = desired_reports(self.host, guests)
         self.arriving.expect(guests, now.arrivals)
-        self.migrations.announced(self.announcer.look(guests, self.store.read()))
+        self.migrations.announced(self.arrived_vms.announce_new(guests, self.store.read()))
         if guests or any(move.host == self.host for some in (moves, arrivals) for move in some):
             self.store.report_guests(now.moves, now.arrivals)
         with self._handed:
@@ -112,9 +112,9 @@ class MigrationCoordinator(Watcher):
         expected = self.arriving.expected()
         self.arriving.tell(self.migrations)
         self.migrations.look(guests, now.moves, expected, self._flows)
-        if self.migrations.waiting or self.holders.waiting:
+        if self.migrations.waiting or self.lost_hosts.waiting:
             return MEASURED_SECONDS
-        return REFRESH if self.announcer.waiting else None
+        return REFRESH if self.arrived_vms.waiting else None
 
     def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
         """VMs of topologies with several hosts, this one among them."""

@@ -7,19 +7,14 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
-from vswitchctl.cluster.peers import Peers
-from vswitchctl.errors import VswitchctlError
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.state.hosts import Question
 from vswitchctl.time_scale import scaled
 
 SETTLED: Final = scaled(3.0)
 """Grace period in seconds: a live host would by then have handed over a guest that came back home."""
 
-ANSWER_SECONDS: Final = scaled(2.0)
 
-
-class Holders:
+class LostHosts:
     """For the mover's thread alone."""
 
     def __init__(self, host: str, answers: Callable[[str], bool]) -> None:
@@ -33,7 +28,7 @@ class Holders:
         """Whether there is a guest for which the next look may decide."""
         return bool(self._since)
 
-    def look(self, guests: Iterable[Guest]) -> Iterator[Guest]:
+    def mark_lost(self, guests: Iterable[Guest]) -> Iterator[Guest]:
         """The same guests, with `lost` set where their host is dead."""
         now, before = time.monotonic(), self._since
         self._since = {}
@@ -45,16 +40,3 @@ class Holders:
                     yield replace(guest, lost=True)
                     continue
             yield guest
-
-
-def answering(peers: Peers) -> Callable[[str], bool]:
-    """Whether the daemon of a host answers this one."""
-
-    def answers(host: str) -> bool:
-        try:
-            peers.ask(host, Question("/api/v1/hosts", seconds=ANSWER_SECONDS))
-        except VswitchctlError:
-            return False
-        return True
-
-    return answers

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.compiler.used_uplinks import coming
@@ -16,13 +16,11 @@ from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
-from vswitchctl.features.libvirt_networks.compile import network_states
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.device_names import underlay_bridge
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.state.resources import (
     DesiredState,
     Device,
@@ -30,6 +28,7 @@ from vswitchctl.model.state.resources import (
     ObservedNetlink,
     ObservedOvs,
     Owner,
+    Remark,
     RouteSpec,
     UnderlaySpec,
     carries_tunnels,
@@ -41,7 +40,6 @@ from vswitchctl.reconcile.protocol import Netlink, Ovs
 from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS, TRANSFERRED_ZONES, SubmittedFacts
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.queries.libvirt_networks import own_networks
 
 NOTHING = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
 """A missing device."""
@@ -146,6 +144,21 @@ class HostUses:
 LOG = logging.getLogger(__name__)
 
 
+class StatusInputs(NamedTuple):
+    """The data from which a feature derives the status of its entities, in each pass and each plan."""
+
+    host: str
+    intent: Intent
+    facts: SubmittedFacts
+    domains: LibvirtDriver | None
+
+
+EntityStatus = tuple[Mapping[Owner, str], Mapping[Owner, Remark]]
+"""The entities for which an apply must wait, with the reasons, and the remarks for which it does not wait."""
+
+StatusReporter = Callable[[StatusInputs], EntityStatus]
+
+
 class HostState:
     """Compiles and compares anew only what differs from the last time. Hold the loop's lock."""
 
@@ -162,6 +175,7 @@ class HostState:
         hang_timeout: float = HANG_TIMEOUT,
         uplink_devices: UplinkDevices | None = None,
         missing_modules: frozenset[str] = frozenset(),
+        status_reporters: Sequence[StatusReporter] = (),
     ) -> None:
         """host: its name, which decides what of a topology is done here; '' where there is but one.
 
@@ -192,9 +206,7 @@ class HostState:
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
         self._with_underlays = Latest(with_underlays)
         self.uses = HostUses(netlink.uses)
-        self._own_networks = Latest(own_networks)
-        self.refused_networks: Mapping[tuple[str, str], str] = {}
-        """See `network_states`."""
+        self._status_reporters = status_reporters
         self._odd = (frozenset[str](), frozenset[str]())
         self._moved_taps = frozenset[tuple[str, str]]()
         self._expected = "", 0.0
@@ -269,20 +281,18 @@ class HostState:
         keep = self._expected[0] if time.monotonic() < self._expected[1] else ""
         desired = self._compiler.compile(intent, facts, netlink, ovs, keep)
         self.lock.progress("comparing the host with the topologies")
-        return self._with_members(desired, intent)
+        return self._with_worker_status(desired, intent)
 
-    def _with_members(self, desired: DesiredState, intent: Intent) -> DesiredState:
-        """With the states of networks in libvirt, and of NICs that named one and were refused."""
-        stored = [one for one in intent.values() if one.members or libvirt_names(one.topology)]
-        if self.domains is None or not stored:
-            return desired
-        wanted, domains = self._own_networks(self.host, *stored), self.domains.read()
-        pending, remarks = network_states(wanted, self.domains.uris, domains, stored, self.refused_networks)
-        if not pending and not remarks:
-            return desired
-        return replace(
-            desired, pending={**desired.pending, **pending}, remarks={**desired.remarks, **remarks}
-        )
+    def _with_worker_status(self, desired: DesiredState, intent: Intent) -> DesiredState:
+        """Add the status of the entities that the background workers of features configure."""
+        inputs = StatusInputs(self.host, intent, self.submitted, self.domains)
+        for report_status in self._status_reporters:
+            pending, remarks = report_status(inputs)
+            if pending or remarks:
+                desired = replace(
+                    desired, pending={**desired.pending, **pending}, remarks={**desired.remarks, **remarks}
+                )
+        return desired
 
     def set_uplinks_up(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
         """Set the devices of new uplinks and bond members up. This does not need the intent database."""

@@ -153,11 +153,6 @@ class Loop:
     def stopping(self) -> bool:
         return self._stopping
 
-    def current(self) -> tuple[Pass, PassStep]:
-        """The last finished pass and the step of the one under way."""
-        with self._wake:
-            return self._hanging or self._pass, self._step
-
     def snapshot(self) -> Snapshot:
         with self._wake:
             return Snapshot(

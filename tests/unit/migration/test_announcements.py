@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.shared_lan import site
-from vswitchctl.migration.arrived_vms import Announcer
+from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.migrated_vms import Move
@@ -23,11 +23,11 @@ class Daemon:
     def __init__(self, host: str) -> None:
         self.intent = {"site": Stored(site(), 1, {"web": 1})}
         loop = SimpleNamespace(snapshot=lambda: Snapshot(Pass()))
-        self.announcer = Announcer(host, loop, SimpleNamespace())  # type: ignore[arg-type]
+        self.announcer = ArrivedVms(host, loop, SimpleNamespace())  # type: ignore[arg-type]
 
     def announces(self, state: GuestState, moves: tuple[Move, ...] = ()) -> bool:
         guest = Guest("site", "db", "hv1", "br-1", state, ported=True, moves=moves)
-        return bool(self.announcer.look([guest], self.intent))
+        return bool(self.announcer.announce_new([guest], self.intent))
 
 
 def test_the_destination_announces_at_the_hand_over_once() -> None:

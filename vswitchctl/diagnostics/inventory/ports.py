@@ -6,14 +6,13 @@ from collections import Counter
 from collections.abc import Callable
 
 import vswitchctl
+from vswitchctl.cluster.liveness import is_daemon_running
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.diagnostics.inventory.host_parts import ANSWER_TIMEOUT
 from vswitchctl.diagnostics.inventory.views import Statuses
-from vswitchctl.diagnostics.tracing.hosts import API
-from vswitchctl.errors import Conflict, RetryableError, Unreachable
+from vswitchctl.errors import Conflict, RetryableError
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
@@ -95,13 +94,7 @@ class ObservedService(DeclaredService):
 
     def _answers(self, host: str) -> bool:
         """Whether a host's daemon answers. Raises NotFound."""
-        if self._part_peers is None:
-            return False
-        try:
-            self._part_peers.ask(host, Question(f"{API}/hosts", seconds=ANSWER_TIMEOUT))
-        except RetryableError as error:
-            return not isinstance(error, Unreachable)
-        return True
+        return self._part_peers is not None and is_daemon_running(self._part_peers, host, ANSWER_TIMEOUT)
 
     def bridges(self) -> tuple[BridgeView, ...]:
         """Bridges of topologies on this host."""

@@ -9,60 +9,62 @@ to MACs that they have not seen, so RARP announcements repeat where these are.
 
 from __future__ import annotations
 
-import time
-from collections.abc import Collection
+from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import copies_to
 from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.model.state.resources import AnsweredGateway
-from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.worker import Worker
+from vswitchctl.reconcile.announcer import (
+    ANNOUNCE_INTERVAL,
+    Announcement,
+    AnnouncementSource,
+    FrameBuilder,
+    Frames,
+)
+from vswitchctl.reconcile.passes import Pass
 
-ANNOUNCEMENTS: Final = (0.0, 1.0, 3.0)
-"""Seconds after a change at which the gateways are announced: RFC 5227 section 1.1 has two, 2 s apart."""
+REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
+"""A gateway is announced at once, and again 1 second and 3 seconds after the change."""
+
+REFRESH_INTERVAL: Final = 60.0
+"""Physical switches forget a MAC address after 300 seconds, which is the default of IEEE 802.1Q (8.8.3)."""
 
 
-REPEATED = 60.0
-"""Interval in seconds: physical switches forget a MAC after 300 s, the default of IEEE 802.1Q (8.8.3)."""
+class ActiveGateways(AnnouncementSource[AnsweredGateway]):
+    """Finds the gateways that have become active on this host, or whose standby hosts have changed."""
+
+    name = "announcements of gateways"
+
+    def __init__(self) -> None:
+        self._active = frozenset[AnsweredGateway]()
+
+    def is_affected(self, before: Pass, after: Pass) -> bool:
+        return before.desired.answered != after.desired.answered
+
+    def find_new(self, last_pass: Pass) -> Iterator[Announcement[AnsweredGateway]]:
+        previous, self._active = self._active, last_pass.desired.answered
+        for gateway in self._active - previous:
+            yield Announcement(
+                subjects=[gateway],
+                intervals=REPEAT_INTERVALS,
+                is_wanted=partial(self._is_active, gateway),
+                refresh_interval=REFRESH_INTERVAL if gateway.macs else None,
+            )
+
+    def frame_builder(self, last_pass: Pass) -> FrameBuilder[AnsweredGateway]:
+        return _build_frames
+
+    def _is_active(self, gateway: AnsweredGateway) -> bool:
+        return gateway in self._active
 
 
-class GatewayAnnouncer(Worker, Watcher):
-    """Announces after each pass that changed what this host answers for. Thread-safe."""
-
-    def __init__(self, loop: LoopHandle) -> None:
-        super().__init__("announcements of gateways", self._look)
-        self._loop = loop
-        self._known = frozenset[AnsweredGateway]()
-        self._dues: list[tuple[float, AnsweredGateway]] = []
-
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
-        if before.desired.answered != after.desired.answered:
-            self.wake()
-
-    def _look(self) -> float | None:
-        """The worker's task: send what is due; returns seconds until the next turn."""
-        answered, now = self._loop.snapshot().last_pass.desired.answered, time.monotonic()
-        self._dues = [(due, gateway) for due, gateway in self._dues if gateway in answered]
-        self._dues += [(now + wait, gateway) for gateway in answered - self._known for wait in ANNOUNCEMENTS]
-        self._known = answered
-        due_now = [gateway for due, gateway in self._dues if due <= now]
-        self._announce(due_now)
-        self._dues = [(due, gateway) for due, gateway in self._dues if due > now]
-        waiting = {gateway for _, gateway in self._dues}
-        self._dues += [(now + REPEATED, one) for one in {*due_now} - waiting if one.macs]
-        return min((due - now for due, _ in self._dues), default=None)
-
-    def _announce(self, gateways: Collection[AnsweredGateway]) -> None:
-        for gateway in gateways:
-            openflow, mac = self._loop.at(gateway.bridge).openflow, gateway.mac.to_bytes(6, "big")
-            for version, address in gateway.addresses:
-                packed = address.to_bytes(4 if version == 4 else 16, "big")
-                frame = address_announcement(mac, packed, router=True)
-                openflow.send_frames(gateway.bridge, copies_to([gateway.ofport], gateway.tag, frame))
-            for hop in gateway.macs:
-                frame = rarp_announcement(hop)
-                openflow.send_frames(gateway.bridge, copies_to([gateway.ofport], gateway.tag, frame))
+def _build_frames(gateway: AnsweredGateway) -> Iterator[Frames]:
+    mac = gateway.mac.to_bytes(6, "big")
+    for version, address in gateway.addresses:
+        frame = address_announcement(mac, address.to_bytes(4 if version == 4 else 16, "big"), router=True)
+        yield Frames(gateway.bridge, copies_to([gateway.ofport], gateway.tag, frame))
+    for silent_mac in gateway.macs:
+        yield Frames(gateway.bridge, copies_to([gateway.ofport], gateway.tag, rarp_announcement(silent_mac)))

@@ -6,22 +6,26 @@ is back, its host takes no more frames for that MAC: a silent machine would get 
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
+from functools import cache, partial
 from typing import NamedTuple
 
 from openflow_apps.switching.l2 import copies_to
 from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.features.routing.announcements import ANNOUNCE_INTERVAL, ANNOUNCEMENTS
 from vswitchctl.memo import same
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import SEPARATE, Uplink, link_name
-from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.model.topology import SEPARATE, Uplink
+from vswitchctl.reconcile.announcer import (
+    ANNOUNCE_INTERVAL,
+    Announcement,
+    AnnouncementSource,
+    FrameBuilder,
+    Frames,
+    link_ports,
+)
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.graph.paths import Wires, entries, wires
-from vswitchctl.worker import Worker
 
 NO_WIRES = Wires({}, (), (), {}, {}, frozenset())
 """Those of a topology where no uplinks can share a LAN: it costs nothing here."""
@@ -69,59 +73,60 @@ class LanEntries:
             if switch == entry.switch and self._topology.interface(end) is not None:
                 yield mac_number(self._topology.endpoint_mac(end))
 
-    def owners(self) -> dict[str, Owner]:
-        """Uplink -> the owner of its port: its link."""
-        return {
-            end: Owner(self._topology.name, f"links/{link_name(link)}")
-            for link in self._topology.links
-            for end in link.ends
-            if isinstance(self._topology.nodes.get(end), Uplink)
-        }
+    def uplink_ports(self, last_pass: Pass) -> dict[str, tuple[str, int]]:
+        """Return the bridge and the port number of each uplink that this daemon manages."""
+        topology = self._topology
+        uplinks = {name for name, node in topology.nodes.items() if isinstance(node, Uplink)}
+        links = (link for link in topology.links if not uplinks.isdisjoint(link.ends))
+        ports = link_ports(topology.name, links, last_pass)
+        return {uplink: (bridge, number) for bridge, uplink, number in ports}
 
 
-class LanEntryAnnouncer(Worker, Watcher):
-    """Announces by the uplinks of this host, after a pass that changed something. Thread-safe."""
+TopologyEntry = tuple[str, Entry]
 
-    def __init__(self, read: Callable[[], Intent], loop: LoopHandle) -> None:
-        super().__init__("announcements to physical LANs", self._look)
-        self._read = read
-        self._loop = loop
-        self._known: dict[str, LanEntries] = {}
-        self._dues: list[tuple[float, str, list[Entry]]] = []
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
-        if after.changes:
-            self.wake()
+class MovedLanEntries(AnnouncementSource[TopologyEntry]):
+    """Finds the switches whose frames now enter a physical LAN through another uplink."""
 
-    def _look(self) -> float | None:
-        """The worker's task: send what is due; returns seconds until the next turn. Raises Unreachable."""
-        intent, now = self._read(), time.monotonic()
+    name = "announcements to physical LANs"
+
+    def __init__(self, read_intent: Callable[[], Intent]) -> None:
+        self._read_intent = read_intent
+        self._entries: dict[str, LanEntries] = {}
+
+    def is_affected(self, before: Pass, after: Pass) -> bool:
+        return after.changes > 0
+
+    def find_new(self, last_pass: Pass) -> Iterator[Announcement[TopologyEntry]]:
+        intent = self._read_intent()
         for name, stored in intent.items():
-            known = self._known.get(name)
-            if known is None or not known.is_of(stored):
-                fresh = self._known[name] = LanEntries(stored)
-                moved = [] if known is None else fresh.moved(known)
-                times = [now + number * ANNOUNCE_INTERVAL for number in range(ANNOUNCEMENTS)]
-                self._dues += [(due, name, moved) for due in times if moved]
-        for name in self._known.keys() - intent.keys():
-            del self._known[name]
-        for due, name, moved in self._dues:
-            if due <= now and name in self._known:
-                self._announce(self._known[name], moved)
-        self._dues = [one for one in self._dues if one[0] > now]
-        return min((due - now for due, _, _ in self._dues), default=None)
+            previous = self._entries.get(name)
+            if previous is None or not previous.is_of(stored):
+                current = self._entries[name] = LanEntries(stored)
+                if previous is not None and (moved := current.moved(previous)):
+                    yield Announcement(
+                        subjects=[(name, entry) for entry in moved],
+                        intervals=(ANNOUNCE_INTERVAL,),
+                        is_wanted=partial(self._exists, name),
+                    )
+        for name in self._entries.keys() - intent.keys():
+            del self._entries[name]
 
-    def _announce(self, known: LanEntries, moved: Collection[Entry]) -> None:
-        """Announce what still enters there, by uplinks that are ports of this host's bridges."""
-        last = self._loop.snapshot().last_pass
-        numbers = {} if last.ovs is None else last.ovs.ofports
-        ports = {spec.owner: key for key, spec in last.desired.ovs.ports.items() if key in numbers}
-        owners = known.owners()
-        for entry in known.found.intersection(moved):
-            key, tag = ports.get(owners[entry.uplink]), known.stored.tags.get(entry.network)
-            if key is None or tag is None:
-                continue
-            frames = map(rarp_announcement, known.macs(entry))
-            copies = (copy for frame in frames for copy in copies_to([numbers[key]], tag, frame))
-            self._loop.at(key.bridge).openflow.send_frames(key.bridge, copies)
+    def frame_builder(self, last_pass: Pass) -> FrameBuilder[TopologyEntry]:
+        @cache
+        def uplink_ports(topology: str) -> dict[str, tuple[str, int]]:
+            return self._entries[topology].uplink_ports(last_pass)
+
+        def build_frames(subject: TopologyEntry) -> Iterator[Frames]:
+            topology, entry = subject
+            current = self._entries[topology]
+            port, tag = uplink_ports(topology).get(entry.uplink), current.stored.tags.get(entry.network)
+            if entry in current.found and port is not None and tag is not None:
+                bridge, number = port
+                frames = map(rarp_announcement, current.macs(entry))
+                yield Frames(bridge, [copy for frame in frames for copy in copies_to([number], tag, frame)])
+
+        return build_frames
+
+    def _exists(self, topology: str) -> bool:
+        return topology in self._entries

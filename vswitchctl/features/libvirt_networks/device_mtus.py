@@ -27,7 +27,7 @@ SETTLE_INTERVAL = 0.05
 """The check waits this many seconds after a pass, so that it does not slow down the plugging of a NIC."""
 
 
-class DeviceMtus(Watcher):
+class DeviceMtus(Worker, Watcher):
     """Corrects the MTUs after each reconcile pass, in a thread of its own.
 
     A TAP device from outside our libvirt networks never gets a smaller MTU than it had originally, because
@@ -40,17 +40,11 @@ class DeviceMtus(Watcher):
         self._adjustable_nics = Latest(_adjustable_nics)
         self._original_mtus: dict[tuple[str, str], int] = {}  # by domain UUID and TAP device
         self._failures: dict[str, str] = {}
-        self._worker = Worker("update the MTUs of VM devices", self._correct, SETTLE_INTERVAL)
-
-    def start(self) -> None:
-        self._worker.start()
-
-    def close(self) -> None:
-        self._worker.close()
+        super().__init__("update the MTUs of VM devices", self._correct, SETTLE_INTERVAL)
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         if after.domains is not None and (after.domains.domains or after.domains.networks):
-            self._worker.wake()
+            self.wake()
 
     def _correct(self) -> None:
         last = self._loop.snapshot().last_pass

@@ -24,7 +24,7 @@ SETTLE_INTERVAL = 0.2
 RETRY_INTERVAL = 10.0
 
 
-class LeasePublisher(Watcher):
+class LeasePublisher(Worker, Watcher):
     """Updates the leases after each reconcile pass, in a thread of its own."""
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
@@ -32,17 +32,11 @@ class LeasePublisher(Watcher):
         self._loop = loop
         self._leases = Latest(_leases)
         self._failures: dict[str, str] = {}
-        self._worker = Worker("publish DHCP leases in libvirt", self._publish, SETTLE_INTERVAL)
-
-    def start(self) -> None:
-        self._worker.start()
-
-    def close(self) -> None:
-        self._worker.close()
+        super().__init__("publish DHCP leases in libvirt", self._publish, SETTLE_INTERVAL)
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         if after.domains is not None and after.domains.networks:
-            self._worker.wake()
+            self.wake()
 
     def _publish(self) -> float | None:
         last = self._loop.snapshot().last_pass

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from functools import partial
 
-from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
 from vswitchctl.errors import UserError, VswitchctlError
@@ -28,6 +27,7 @@ from vswitchctl.model.topology import Vm
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import Fact
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.members import effective
 from vswitchctl.topology.queries.libvirt_networks import own_networks
@@ -42,6 +42,9 @@ seconds that a domain runs here until its former host counts as dead, if that do
 RETRY_SECONDS = 10.0
 """Until a network is tried again that libvirt has refused."""
 
+REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libvirt refused to define", {})
+"""The reason for each refusal, by the URI of libvirt and the name of the network."""
+
 
 @dataclass(slots=True)
 class Membership(Watcher):
@@ -53,7 +56,7 @@ class Membership(Watcher):
     host: str
     store: IntentDatabase
     loop: LoopHandle
-    journal: Journal
+    record_event: Callable[[NewEvent], object]
     answers: Callable[[str], bool]
     _told: Mapping[Owner, str] | None = None
     _own: Latest[dict[Owner, OwnNetwork]] = field(default_factory=lambda: Latest(own_networks))
@@ -115,9 +118,7 @@ class Membership(Watcher):
             ]
             if left:
                 results.append(self._try(uri, "", partial(driver.remove_networks, uri, left)))
-        if self.loop.state.refused_networks != self._refused:
-            self.loop.state.refused_networks = dict(self._refused)
-            self.loop.mark()
+        self.loop.submit(REFUSED_NETWORKS, dict(self._refused))
         if any(results):
             driver.refresh()  # other port groups cause no event
         return None if all(results) else RETRY_SECONDS
@@ -221,7 +222,7 @@ class Membership(Watcher):
             if told.get(owner) != message:
                 refused = owner.entity.startswith("nodes/")
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
-                self.journal.record(NewEvent(kind, message, *owner))
+                self.record_event(NewEvent(kind, message, *owner))
 
     def _tell_refused_claims(self, intent: Intent) -> None:
         """Log each refused claim once. A claim that a moving VM could explain is logged only if it lasts."""
@@ -231,7 +232,7 @@ class Membership(Watcher):
             if not claim.temporary or self._settled((topology, claim.text)):
                 self._told_claims.add((topology, claim))
                 LOG.warning("topology '%s': %s", topology, claim.text, extra={"topology": topology})
-                self.journal.record(
+                self.record_event(
                     NewEvent(EventKind.MEMBER_REFUSED, claim.text, topology, f"hosts/{claim.host}")
                 )
 

@@ -10,9 +10,9 @@ the daemon starts. On a LAN of several hosts, table lan_to passes only the annou
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import cache, partial
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import copies_to
@@ -22,22 +22,17 @@ from vswitchctl.features.routing.moved_addresses import Address, Audience, Holde
 from vswitchctl.memo import same
 from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Uplink, link_name
-from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.model.topology import Uplink
+from vswitchctl.reconcile.announcer import (
+    ANNOUNCE_INTERVAL,
+    Announcement,
+    AnnouncementSource,
+    FrameBuilder,
+    Frames,
+    link_ports,
+)
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.queries.nat import sharing_routers
-from vswitchctl.worker import Worker
-
-ANNOUNCEMENTS = 2
-"""ANNOUNCE_NUM of RFC 5227 section 1.1; RFC 4861 section 7.2.6 allows three."""
-
-ANNOUNCE_INTERVAL = 2.0
-"""Seconds between them, of the same section."""
-
-MAX_COPIES = 10_000
-"""Rate limit: maximum number of frames sent in one turn; the next one follows after TURN_INTERVAL seconds."""
-TURN_INTERVAL = 0.1
 
 MAX_FORMER = 10_000
 """Maximum number of unused addresses of a topology that are kept with their former MAC."""
@@ -51,55 +46,58 @@ class _Known:
     holders: dict[Address, Holder]
 
 
-@dataclass(slots=True)
-class _Round:
-    """Scheduled announcements. due: by time.monotonic(). waiting: in this round. left: further rounds."""
-
-    topology: str
-    addresses: tuple[Address, ...]
-    due: float
-    left: int = ANNOUNCEMENTS - 1
-    waiting: list[Address] = field(default_factory=list)
-
-    def __post_init__(self) -> None:
-        self.waiting = list(self.addresses)
+TopologyAddress = tuple[str, Address]
 
 
-class AddressAnnouncer(Worker, Watcher):
-    """Announces moved addresses after each pass that applied a new generation. Thread-safe."""
+class MovedAddresses(AnnouncementSource[TopologyAddress]):
+    """Finds the addresses that have moved, after each pass that applied a new generation."""
 
-    def __init__(self, read: Callable[[], Intent], loop: LoopHandle) -> None:
-        super().__init__("announcements of addresses", self._look)
-        self._read = read
-        self._loop = loop
+    name = "announcements of addresses"
+    is_rate_limited = True
+
+    def __init__(self, read_intent: Callable[[], Intent]) -> None:
+        self._read_intent = read_intent
         self._known: dict[str, _Known] = {}
         self._outer: dict[str, dict[Address, Placement]] = {}
-        self._rounds: list[_Round] = []
 
-    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
-        if _generations(before) != _generations(after) or _port_states(before) != _port_states(after):
-            self.wake()
+    def is_affected(self, before: Pass, after: Pass) -> bool:
+        return _generations(before) != _generations(after) or _port_states(before) != _port_states(after)
 
-    def _look(self) -> float | None:
-        """The worker's task: send what is due; returns seconds until the next turn. Raises Unreachable."""
-        last = self._loop.snapshot().last_pass
-        made, intent, now = _generations(last), self._read(), time.monotonic()
-        for name, stored in intent.items():
-            if made.get(name) == stored.generation:
-                addresses = tuple(dict.fromkeys((*self._moved(name, stored), *self._new_outer(stored, last))))
+    def find_new(self, last_pass: Pass) -> Iterator[Announcement[TopologyAddress]]:
+        applied = _generations(last_pass)
+        for name, stored in self._read_intent().items():
+            if applied.get(name) == stored.generation:
+                addresses = dict.fromkeys((*self._moved(name, stored), *self._new_outer(stored, last_pass)))
                 if addresses:
-                    self._rounds.append(_Round(name, addresses, now))
-        for name in self._known.keys() - made.keys():
+                    yield Announcement(
+                        subjects=[(name, address) for address in addresses],
+                        intervals=(ANNOUNCE_INTERVAL,),
+                        is_wanted=partial(self._exists, name),
+                    )
+        for name in self._known.keys() - applied.keys():
             del self._known[name]
             self._outer.pop(name, None)
-        budget = MAX_COPIES
-        for one in self._rounds:
-            if one.due <= now and budget > 0:
-                budget -= self._announce(one, last, budget)
-        self._rounds = [one for one in self._rounds if one.waiting]
-        dues = [max(one.due - time.monotonic(), TURN_INTERVAL) for one in self._rounds]
-        return min(dues, default=None)
+
+    def frame_builder(self, last_pass: Pass) -> FrameBuilder[TopologyAddress]:
+        @cache
+        def audience_in(topology: str) -> Audience:
+            stored = self._known[topology].stored
+            return Audience(stored, {**_ports(stored, last_pass), **_host_ports(stored, last_pass)})
+
+        def build_frames(subject: TopologyAddress) -> Iterator[Frames]:
+            topology, address = subject
+            holder = self._known[topology].holders[address]
+            tag = self._known[topology].stored.tags.get(address.network)
+            if tag is None or (holder.outer and address not in self._outer.get(topology, ())):
+                return
+            frame = address_announcement(holder.mac.to_bytes(6, "big"), address.packed, router=holder.router)
+            for bridge, ports in audience_in(topology).of(address.network, holder):
+                yield Frames(bridge, copies_to(ports, tag, frame), copies=len(ports))
+
+        return build_frames
+
+    def _exists(self, topology: str) -> bool:
+        return topology in self._known
 
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
         """Addresses that an apply gave to another machine; none for a topology that is new here.
@@ -128,28 +126,6 @@ class AddressAnnouncer(Worker, Watcher):
         ports = {at: port for at, port in _ports(stored, last).items() if (at[0], port) not in down}
         current = self._outer[topology.name] = placements(topology, ports)
         return [address for address, placement in current.items() if former.get(address) != placement]
-
-    def _announce(self, one: _Round, last: Pass, budget: int) -> int:
-        """Send a round's announcements within the budget; returns the number of frames sent."""
-        known, copies = self._known.get(one.topology), 0
-        if known is None:
-            one.waiting.clear()
-            return 0
-        audience = Audience(known.stored, {**_ports(known.stored, last), **_host_ports(known.stored, last)})
-        while one.waiting and copies < budget:
-            address = one.waiting.pop()
-            holder = known.holders[address]
-            tag = known.stored.tags.get(address.network)
-            if tag is None or (holder.outer and address not in self._outer.get(one.topology, ())):
-                continue
-            frame = address_announcement(holder.mac.to_bytes(6, "big"), address.packed, router=holder.router)
-            for bridge, ports in audience.of(address.network, holder):
-                copies += len(ports)
-                self._loop.at(bridge).openflow.send_frames(bridge, copies_to(ports, tag, frame))
-        if not one.waiting and one.left:
-            one.left -= 1
-            one.due, one.waiting = time.monotonic() + ANNOUNCE_INTERVAL, list(one.addresses)
-        return copies
 
 
 def _generations(last: Pass) -> dict[str, int]:
@@ -185,13 +161,6 @@ def _same_machines(before: Stored, now: Stored) -> bool:
 
 
 def _ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
-    """(bridge, end or switch behind a port) -> port number, for the bridges of this host's daemon."""
-    numbers = {} if last.ovs is None else last.ovs.ofports
-    links = {Owner(stored.topology.name, f"links/{link_name(link)}"): link for link in stored.topology.links}
-    return {
-        (key.bridge, end): numbers[key]
-        for key, spec in last.desired.ovs.ports.items()
-        if key in numbers and spec.owner in links
-        for end in links[spec.owner].ends
-        if end != key.bridge
-    }
+    """Return the port numbers of this daemon's bridges, by bridge and by the endpoint behind the port."""
+    ports = link_ports(stored.topology.name, stored.topology.links, last)
+    return {(bridge, endpoint): number for bridge, endpoint, number in ports}

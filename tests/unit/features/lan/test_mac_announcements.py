@@ -9,11 +9,12 @@ from typing import Any
 
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.compiler.compile import provisional
-from vswitchctl.features.lan.mac_announcements import Entry, LanEntries, LanEntryAnnouncer
+from vswitchctl.features.lan.mac_announcements import Entry, LanEntries, MovedLanEntries
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.punt import PacketOut
+from vswitchctl.reconcile.announcer import Announcer
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 
@@ -76,7 +77,7 @@ class Host:
         observed = ObservedOvs(desired.ovs, numbers, {}, {}, frozenset(), ())
         self.last = Pass(desired=desired, ovs=observed)
         self.openflow = SimpleNamespace(send_frames=self._send)
-        self.announcer = LanEntryAnnouncer(lambda: self.intent, self)  # type: ignore[arg-type]
+        self.announcer = Announcer(self, MovedLanEntries(lambda: self.intent))  # type: ignore[arg-type]
 
     def snapshot(self) -> Snapshot:
         return Snapshot(self.last)
@@ -92,7 +93,7 @@ def test_the_host_with_the_uplink_announces_and_no_other() -> None:
     down = replace(site(), failed=frozenset({("br-hv3", "up-hv3")}))
     for name in HOSTS:
         host = Host(name, down)
-        assert host.announcer._look() is None and not host.sent, "nothing has changed yet"
+        assert host.announcer.send_due() is None and not host.sent, "nothing has changed yet"
         host.intent = {"site": replace(down, failed=frozenset())}
-        assert (host.announcer._look() is not None) and host.announcer._look() is not None
+        assert (host.announcer.send_due() is not None) and host.announcer.send_due() is not None
         assert host.sent == ([("br-hv3", bytes.fromhex("020000000003"))] if name == "hv3" else [])

@@ -13,6 +13,7 @@ from vswitchctl.features.routing import announcements as announce
 from vswitchctl.features.routing.moved_addresses import Address, Audience, holders, moved
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.reconcile.announcer import Announcer
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 
@@ -85,12 +86,12 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
         snapshot=lambda: Snapshot(Pass(outcomes={"t": Outcome(intent["t"].generation, True, {}, {})})),
         at=lambda _: SimpleNamespace(openflow=SimpleNamespace(send_frames=sent.__setitem__)),
     )
-    announcer = announce.AddressAnnouncer(lambda: intent, loop)
+    announcer = Announcer(loop, announce.MovedAddresses(lambda: intent))
 
     def announced(now: Topology, generation: int) -> dict[str, list[int]]:
         sent.clear()
         intent["t"] = Stored(now, generation, {"lan": 1, "alien": 2})
-        announcer._look()
+        announcer.send_due()
         return sent
 
     assert announced(topology({"c": "10.0.0.5/24"}), 1) == {}

@@ -1,0 +1,36 @@
+"""Check whether the daemon of another host is running, and whether it works.
+
+The two checks differ on purpose if the daemon replies with an error. Other hosts must not wait for such a
+daemon in a failover, but its host must not be forgotten either.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
+from vswitchctl.model.state.hosts import Question
+from vswitchctl.time_scale import scaled
+
+STATUS_PATH: Final = "/api/v1/hosts"
+
+FAILOVER_TIMEOUT: Final = scaled(2.0)
+
+
+def is_daemon_working(peers: Peers, host: str) -> bool:
+    """Check whether a host's daemon reports its status promptly and without an error."""
+    try:
+        peers.ask(host, Question(STATUS_PATH, seconds=FAILOVER_TIMEOUT))
+    except VswitchctlError:
+        return False
+    return True
+
+
+def is_daemon_running(peers: Peers, host: str, timeout: float) -> bool:
+    """Check whether a host's daemon is reachable. Raises NotFound and other permanent errors."""
+    try:
+        peers.ask(host, Question(STATUS_PATH, seconds=timeout))
+    except RetryableError as error:
+        return not isinstance(error, Unreachable)
+    return True

@@ -1,0 +1,112 @@
+"""Create the reconcile loop of this host with its drivers, for the daemon and for a clean-up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+from vswitchctl.compiler.compile import Compiler
+from vswitchctl.daemon.switch import Switch
+from vswitchctl.drivers.boot_records import BootRecords
+from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
+from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
+from vswitchctl.drivers.libvirt import LibvirtDriver
+from vswitchctl.drivers.netlink import NetlinkDriver
+from vswitchctl.drivers.netlink.bridge_guard import guard
+from vswitchctl.drivers.netlink.link_state import UplinkDevices
+from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.pipeline.app import App
+from vswitchctl.reconcile.boot_guard import BootGuard
+from vswitchctl.reconcile.host_state import HostState, HostUses, StatusReporter
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.protocol import IntentStore
+from vswitchctl.reconcile.remote.connection import SwitchConnections
+from vswitchctl.reconcile.remote.known import KnownSwitches
+from vswitchctl.reconcile.remote.switches import RemoteSwitches
+from vswitchctl.reconcile.tap_guard import TapGuard
+
+
+def system_datapath() -> bool:
+    """Check whether the openvswitch kernel module is loaded."""
+    return Path("/sys/module/openvswitch").is_dir()
+
+
+class ChangeNotifier:
+    """Passes the events of the drivers to the loop and to workers. The drivers exist before the loop does."""
+
+    def __init__(self) -> None:
+        self.loop: Loop | None = None
+        self._subscribers: tuple[Callable[[], None], ...] = ()
+
+    def subscribe(self, wake: Callable[[], None]) -> None:
+        """Call a function after every change, except after changes of flows."""
+        self._subscribers += (wake,)
+
+    def notify(self, bridge: str | None = None) -> None:
+        """Report a change of the host or of the intent, or a change of the flows of one bridge."""
+        if self.loop is not None:
+            self.loop.mark(bridge)
+        if bridge is None:
+            self.notify_workers()
+
+    def notify_workers(self) -> None:
+        """Report a change that needs no reconcile pass, such as the start of a migration."""
+        for wake in self._subscribers:
+            wake()
+
+
+def create_loop(
+    *,
+    switch: Switch,
+    store: IntentStore,
+    apps: Sequence[App],
+    notifier: ChangeNotifier,
+    stack: ExitStack,
+    remote_openflow: Callable[..., OpenFlowDriver] = OpenFlowDriver,
+    status_reporters: Sequence[StatusReporter] = (),
+) -> Loop:
+    """Create the loop without starting it. `stack` closes its drivers.
+
+    `remote_openflow` creates the OpenFlow driver of a remote switch.
+    """
+    settings = switch.place.settings
+    netlink = NetlinkDriver(on_change=notifier.notify)
+    stack.callback(netlink.close)
+    domains = LibvirtDriver(settings.libvirts, on_change=notifier.notify, on_leaving=notifier.notify_workers)
+    stack.callback(domains.close)
+    remote = RemoteSwitches(
+        host=settings.host,
+        connect=partial(
+            SwitchConnections, intents=store, apps=apps, directory=settings.pki_dir, openflow=remote_openflow
+        ),
+        leftovers=KnownSwitches(settings.state_dir / "switches.json"),
+    )
+    stack.callback(remote.close)
+    state = HostState(
+        netlink=netlink,
+        ovs=switch.ovs,
+        compiler=Compiler(apps),
+        system_datapath=system_datapath,
+        domains=domains,
+        host=settings.host,
+        tunnel_routes=TunnelRoutes(Unixctl(switch.place.rundir)),
+        services=ServiceDriver(keeper_ended=notifier.notify),
+        uplink_devices=UplinkDevices(settings.run_dir / "uplink-devices.json"),
+        missing_modules=missing_helper_modules(),
+        status_reporters=status_reporters,
+    )
+    boot_guard = BootGuard(BootRecords(settings.state_dir, settings.run_dir), netlink.uses)
+    state.uses = HostUses(boot_guard.uses)
+    loop = Loop(store=store, state=state, openflow=switch.openflow, remote=remote, replica=switch.replica)
+    notifier.loop = loop
+    switch.hand_over(notifier.notify)
+    remote.on_change = loop.mark
+    tap_guard = TapGuard(guard)
+    stack.callback(tap_guard.restore)
+    loop.watch(boot_guard)
+    loop.watch(tap_guard)
+    return loop

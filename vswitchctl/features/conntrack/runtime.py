@@ -1,0 +1,19 @@
+"""Background work of conntrack: end revoked connections, limit zones and accept small fragments."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vswitchctl.features.conntrack.revoked_connections import Revoked
+from vswitchctl.features.conntrack.small_fragments import SmallFragments
+from vswitchctl.features.conntrack.zone_limits import FairShare
+from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
+
+
+def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
+    yield Revoked(context.store.read, context.loop, context.appctl)
+    yield FairShare(context.store.read, context.loop, context.appctl)
+    yield SmallFragments(context.loop, context.appctl)
+
+
+HOOKS = RuntimeHooks(workers=create_workers)

@@ -1,0 +1,55 @@
+"""Background work for libvirt networks: define them, report their NICs, set MTUs and publish leases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.cluster.liveness import is_daemon_working
+from vswitchctl.features.libvirt_networks.compile import network_states
+from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus
+from vswitchctl.features.libvirt_networks.leases import LeasePublisher
+from vswitchctl.features.libvirt_networks.membership import REFUSED_NETWORKS, Membership
+from vswitchctl.memo import Latest
+from vswitchctl.model.state.members import libvirt_names
+from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
+from vswitchctl.reconcile.host_state import EntityStatus, StatusInputs
+from vswitchctl.topology.queries.libvirt_networks import own_networks
+
+
+def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
+    membership = Membership(
+        host=context.loop.host,
+        store=context.store,
+        loop=context.loop,
+        record_event=context.record_event,
+        answers=partial(is_daemon_working, context.peers),
+    )
+    context.subscribe(membership.wake)
+    yield membership
+    yield DeviceMtus(context.store.read, context.loop)
+    yield LeasePublisher(context.store.read, context.loop)
+
+
+class NetworkStatus:
+    """Reports the networks that libvirt does not have yet, and the NICs that a network has refused."""
+
+    def __init__(self) -> None:
+        self._own_networks = Latest(own_networks)
+
+    def __call__(self, inputs: StatusInputs) -> EntityStatus:
+        topologies = [
+            stored for stored in inputs.intent.values() if stored.members or libvirt_names(stored.topology)
+        ]
+        if inputs.domains is None or not topologies:
+            return {}, {}
+        return network_states(
+            wanted=self._own_networks(inputs.host, *topologies),
+            uris=inputs.domains.uris,
+            domains=inputs.domains.read(),
+            stored=topologies,
+            refused=REFUSED_NETWORKS.value_in(inputs.facts),
+        )
+
+
+HOOKS = RuntimeHooks(workers=create_workers, status_reporter=NetworkStatus)

@@ -1,0 +1,8 @@
+"""Background work of routing: announce the IP addresses that have moved to another MAC address."""
+
+from __future__ import annotations
+
+from vswitchctl.features.routing.announcements import MovedAddresses
+from vswitchctl.reconcile.feature_hooks import RuntimeHooks
+
+HOOKS = RuntimeHooks(announcements=lambda context: [MovedAddresses(context.store.read)])

@@ -1,0 +1,153 @@
+"""Send gratuitous ARP, neighbour advertisements and RARP, with their repetitions and their rate limit.
+
+A feature says what to announce by implementing `AnnouncementSource`. The announcer decides when to send.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
+
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.topology import Link, link_name
+from vswitchctl.pipeline.punt import PacketOut
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.worker import Worker
+
+ANNOUNCE_INTERVAL: Final = 2.0
+"""RFC 5227 section 1.1 prescribes two announcements that are this many seconds apart."""
+
+MAX_COPIES: Final = 10_000
+BATCH_INTERVAL: Final = 0.1
+"""A source with a rate limit pauses for BATCH_INTERVAL seconds after it has sent MAX_COPIES frames."""
+
+Subject = TypeVar("Subject")
+"""The thing that a source announces, such as an address or a gateway."""
+
+
+class Frames(NamedTuple):
+    """Packet-outs for one bridge. `copies` is the number of frames that count towards the rate limit."""
+
+    bridge: str
+    packets: Iterable[PacketOut]
+    copies: int = 1
+
+
+FrameBuilder = Callable[[Subject], Iterable[Frames]]
+
+
+@dataclass(frozen=True)
+class Announcement(Generic[Subject]):
+    """A request to announce some subjects at once, and again after each of the intervals."""
+
+    subjects: Sequence[Subject]
+    intervals: tuple[float, ...]
+    is_wanted: Callable[[], bool]
+    """The announcer cancels the remaining rounds as soon as this function returns False."""
+    refresh_interval: float | None = None
+    """If this is set, the announcement is repeated at this interval after the last of `intervals`."""
+
+
+class AnnouncementSource(ABC, Generic[Subject]):
+    """The part of a feature that knows what to announce."""
+
+    name: ClassVar[str]
+    """The name of the background task in the log."""
+    is_rate_limited: ClassVar[bool] = False
+
+    @abstractmethod
+    def is_affected(self, before: Pass, after: Pass) -> bool:
+        """Check whether a pass may need announcements. This runs in the loop's thread and must be quick."""
+
+    @abstractmethod
+    def find_new(self, last_pass: Pass) -> Iterable[Announcement[Subject]]:
+        """Yield the announcements that have become necessary since the last call. May raise Unreachable."""
+
+    @abstractmethod
+    def frame_builder(self, last_pass: Pass) -> FrameBuilder[Subject]:
+        """Return a function that builds the frames of a subject.
+
+        The function is used for one batch only, so that a repetition follows a VM or a port that has moved.
+        """
+
+
+class _Schedule(Generic[Subject]):
+    """The progress of one announcement. `due` is a monotonic time, and is infinite after the last round."""
+
+    def __init__(self, announcement: Announcement[Subject]) -> None:
+        self.announcement = announcement
+        self.due = -inf
+        self.unsent = list(announcement.subjects)
+        self._intervals = iter(announcement.intervals)
+
+    def end_round(self, now: float) -> None:
+        interval = next(self._intervals, self.announcement.refresh_interval)
+        self.due = inf if interval is None else now + interval
+        self.unsent = list(self.announcement.subjects)
+
+
+class Announcer(Worker, Watcher, Generic[Subject]):
+    """Sends the announcements of one source.
+
+    Each source has its own thread, so that a search through a large topology cannot delay a gateway failover.
+    """
+
+    def __init__(
+        self,
+        loop: LoopHandle,
+        source: AnnouncementSource[Subject],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        super().__init__(source.name, self.send_due)
+        self._loop = loop
+        self._source = source
+        self._clock = clock
+        self._schedules: list[_Schedule[Subject]] = []
+
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        if self._source.is_affected(before, after):
+            self.wake()
+
+    def send_due(self) -> float | None:
+        """Send one batch, and return the seconds until the next batch. Raises Unreachable."""
+        last_pass = self._loop.snapshot().last_pass
+        self._schedules.extend(map(_Schedule, self._source.find_new(last_pass)))
+        self._schedules = [schedule for schedule in self._schedules if schedule.announcement.is_wanted()]
+        budget, shortest_wait = (MAX_COPIES, BATCH_INTERVAL) if self._source.is_rate_limited else (inf, 0.0)
+        build_frames = self._source.frame_builder(last_pass)
+        for schedule in self._schedules:
+            if schedule.due > self._clock():
+                continue
+            while schedule.unsent and budget > 0:
+                budget -= announce_now(self._loop, build_frames(schedule.unsent.pop()))
+            if not schedule.unsent:
+                schedule.end_round(self._clock())
+        self._schedules = [schedule for schedule in self._schedules if schedule.due < inf]
+        if not self._schedules:
+            return None
+        return max(min(schedule.due for schedule in self._schedules) - self._clock(), shortest_wait)
+
+
+def announce_now(loop: LoopHandle, frames: Iterable[Frames]) -> int:
+    """Send frames once, in the caller's thread, and return the number of copies."""
+    total = 0
+    for bridge, packets, copies in frames:
+        loop.at(bridge).openflow.send_frames(bridge, packets)
+        total += copies
+    return total
+
+
+def link_ports(topology: str, links: Iterable[Link], last_pass: Pass) -> Iterator[tuple[str, str, int]]:
+    """Yield the bridge, the endpoint behind the port and the port number for each port of the links."""
+    numbers = {} if last_pass.ovs is None else last_pass.ovs.ofports
+    by_owner = {Owner(topology, f"links/{link_name(link)}"): link for link in links}
+    for key, port in last_pass.desired.ovs.ports.items():
+        if key in numbers and port.owner in by_owner:
+            for endpoint in by_owner[port.owner].ends:
+                if endpoint != key.bridge:
+                    yield key.bridge, endpoint, numbers[key]

@@ -1,0 +1,66 @@
+"""The hooks in a feature's `runtime.py`, through which the feature does background work in the daemon."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, ClassVar, Protocol
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.feature import Hooks, load_hooks
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.views.events import NewEvent
+from vswitchctl.reconcile.announcer import AnnouncementSource, Announcer
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.host_state import StatusReporter
+
+
+class BackgroundWorker(Protocol):
+    """A task with its own thread. A worker that also inherits `Watcher` is notified of each pass."""
+
+    def start(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class RuntimeContext:
+    """The parts of the daemon that background workers may use."""
+
+    loop: LoopHandle
+    store: IntentDatabase
+    """The topologies that have a part on this host."""
+    peers: Peers
+    appctl: Unixctl
+    record_event: Callable[[NewEvent], object]
+    subscribe: Callable[[Callable[[], None]], None]
+    """Registers a callback for changes in libvirt, the devices or the databases, for a worker that cannot
+    wait for the next pass. The callback must return at once."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RuntimeHooks(Hooks):
+    """The daemon calls each of these functions once, when it starts."""
+
+    module: ClassVar[str] = "runtime"
+
+    workers: Callable[[RuntimeContext], Iterable[BackgroundWorker]] = lambda _: ()
+    """Creates the feature's workers. The daemon starts and closes them."""
+    announcements: Callable[[RuntimeContext], Iterable[AnnouncementSource[Any]]] = lambda _: ()
+    """Creates the sources that tell the announcer what to announce."""
+    status_reporter: Callable[[], StatusReporter] | None = None
+    """Creates a function that reports which entities the workers have not configured yet."""
+
+
+def create_feature_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
+    """Create the workers and the announcers of all features, without starting them."""
+    for hooks in load_hooks(RuntimeHooks).values():
+        yield from hooks.workers(context)
+        for source in hooks.announcements(context):
+            yield Announcer(context.loop, source)
+
+
+def create_status_reporters() -> list[StatusReporter]:
+    """Create the status reporters of all features."""
+    return [hooks.status_reporter() for hooks in load_hooks(RuntimeHooks).values() if hooks.status_reporter]
