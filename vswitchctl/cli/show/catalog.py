@@ -376,7 +376,7 @@ CATALOG: Final[dict[str, Noun]] = {
         names=lambda part: (part.name, part.kind, part.entity, _node_of(part.entity), part.host),
         is_table=True,
     ),
-    "tokens": Noun("token", _list("/tokens", "access.TokenView"), names=lambda token: (token.name, token.id)),
+    "tokens": Noun("token", _list("/tokens"), names=lambda token: (token.name, token.id)),
 }
 """The nouns by their plural names. `nics`, `rules` and `subnets` are parts of the output of other nouns."""
 

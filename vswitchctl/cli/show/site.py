@@ -32,6 +32,7 @@ LIST_VIEWS = {
     "/routes": "vswitchctl.model.views.objects:RouteView",
     "/subnets": "vswitchctl.model.views.objects:SubnetView",
     "/tenants": "vswitchctl.model.views.inventory:TenantView",
+    "/tokens": "vswitchctl.model.views.tokens:TokenView",
     "/topologies": "vswitchctl.model.views.inventory:TopologyView",
     "/vms": "vswitchctl.model.views.vms:VmView",
 }
