@@ -13,6 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.daemon.stack import PATIENCE
+from tests.support.database.clients import policy_write
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
 from vswitchctl.features.libvirt_networks.membership import Membership
@@ -128,7 +129,7 @@ def test_a_machine_made_anew_has_its_address_again(hosts: tuple[IntentDatabase, 
     one.report_members([nic(1)._replace(domain="anew"), nic(2)])
     assert addresses(one) == addresses(one, before.topology)
     before = one.read()["site"]
-    one.write_policy("site", PolicyChange("acls", "web", ()), lambda _: None)
+    one.write_entities(policy_write("site", PolicyChange("acls", "web", ())))
     after = one.read()["site"].topology
     assert after.acls != before.topology.acls
     assert after.nodes is before.topology.nodes, "so nothing else is compiled again"

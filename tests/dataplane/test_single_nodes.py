@@ -11,9 +11,10 @@ import pytest
 
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.single_node import node_change
+from vswitchctl.planning.entity_changes import node_change
 
 FILE = Topology.model_validate(
     {
@@ -45,11 +46,11 @@ def hosts(intent_db_socket: Path) -> Iterator[list[IntentDatabase]]:
 
 
 def add(host: IntentDatabase, name: str, **how: int) -> None:
-    host.write_node("site", name, lambda stored: node_change(stored, name, GUEST), **how)
+    host.write_entities(EntityWrite("site", lambda stored: node_change(stored, name, GUEST)), **how)
 
 
 def remove(host: IntentDatabase, name: str) -> None:
-    host.write_node("site", name, lambda stored: node_change(stored, name, None))
+    host.write_entities(EntityWrite("site", lambda stored: node_change(stored, name, None)))
 
 
 def addresses(host: IntentDatabase, generation: int) -> dict[str, tuple[str, ...]]:

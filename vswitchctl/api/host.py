@@ -33,7 +33,6 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import is_switch_stopped
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.cluster_progress import Everywhere
-from vswitchctl.planning.node_check import NodeCheck
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.progress import Operations
 from vswitchctl.planning.writer import TopologyWriter
@@ -83,7 +82,6 @@ class Host:
         running = Operations(loop, acl_log.journal)
         self.operations = Everywhere(name, running, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
-        self.node_check = NodeCheck(store, loop)
         self.vms = VmService(local_store, loop)
         self.migration = MigrationStarter(
             name, local_store.read, self.vms.libvirt, store, peers, hand_over, aborted

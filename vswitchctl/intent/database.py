@@ -14,13 +14,12 @@ from pydantic import ValidationError
 
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Forbidden, InvalidTopology, NotFound
-from vswitchctl.intent.commands import DeleteTopologyCommand, WritePolicyCommand, WriteTopologyCommand
 from vswitchctl.intent.confirmations import ConfirmCommand, unconfirmed
 from vswitchctl.intent.connection import IntentConnection, IntentIdl, Transacted
+from vswitchctl.intent.delete_command import DeleteTopologyCommand
 from vswitchctl.intent.history import DESTROYED_KEPT, document_of, form_of
 from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
-from vswitchctl.intent.node_command import MakeChange, WriteNodeCommand
 from vswitchctl.intent.own_rows import Handed, arrivals, handover, moves
 from vswitchctl.intent.past import UNKNOWN, Past, all_past
 from vswitchctl.intent.replica import Replica
@@ -33,9 +32,10 @@ from vswitchctl.intent.status_commands import (
 )
 from vswitchctl.intent.tables import APPLIED, ARRIVAL, DEPARTURE, FAILED_TUNNEL, MIGRATION, MOVE
 from vswitchctl.intent.token_commands import AddTokenCommand, RemoveTokenCommand
+from vswitchctl.intent.write_command import DocumentWrite, EntityWrite, WriteCommand
 from vswitchctl.model.document.placement import daemons
 from vswitchctl.model.state.hosts import Report, StoredHost
-from vswitchctl.model.state.intent import Generation, Intent, PolicyChange, Stored, Unconfirmed
+from vswitchctl.model.state.intent import Generation, Intent, Stored, Unconfirmed
 from vswitchctl.model.state.members import JoiningNic, Member
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
@@ -148,41 +148,27 @@ class IntentDatabase:
         topology, or the stored generation awaits its confirmation, InvalidTopology
         where a text cannot be stored, Unreachable, ApplyError.
         """
-        command = WriteTopologyCommand(
-            self._replica, self.host, topology, sources, expected_generation,
-            rolled_back_to=rolled_back_to, confirm=confirm, unconfirmed=unconfirmed, exact=exact,
-        )  # fmt: skip
-        stored: Stored = self._connection.execute(command)
-        self._replica.wrote(command.row, command.revision, whole=True)
-        return stored
+        command = WriteCommand(
+            self._replica,
+            self.host,
+            DocumentWrite(topology, sources, exact),
+            expected_generation,
+            rolled_back_to=rolled_back_to,
+            confirm=confirm,
+            unconfirmed=unconfirmed,
+        )
+        return self._write(command)
 
-    def write_policy(
-        self,
-        topology: str,
-        change: PolicyChange,
-        check: Callable[[Stored], None],
-        *,
-        expected_generation: int | None = None,
-    ) -> Stored:
-        """Write or remove one ACL or group of a stored topology, at the cost of that alone.
+    def write_entities(self, request: EntityWrite, *, expected_generation: int | None = None) -> Stored:
+        """Store a change set of an existing topology in one transaction, in the same way as `write`.
 
-        check: raises for an invalid topology with the change; what it saw is what is stored, for it runs
-        again after a concurrent write. Counts generations as `write` does.
-        Raises what `check` raises, NotFound, Outdated where another generation is stored, InvalidTopology,
-        Unreachable, ApplyError.
+        Raises NotFound, the errors of `write`, and the errors of the request's functions.
         """
-        command = WritePolicyCommand(self._replica, self.host, topology, change, check, expected_generation)
-        stored: Stored = self._connection.execute(command)
-        self._replica.wrote(command.row, command.revision)
-        return stored
+        return self._write(WriteCommand(self._replica, self.host, request, expected_generation))
 
-    def write_node(
-        self, topology: str, name: str, change: MakeChange, *, expected_generation: int | None = None
-    ) -> Stored:
-        """Write or remove one node of a stored topology and its links, no other row. As `write_policy`."""
-        command = WriteNodeCommand(self._replica, self.host, topology, name, change, expected_generation)
+    def _write(self, command: WriteCommand) -> Stored:
         stored: Stored = self._connection.execute(command)
-        self._replica.wrote(command.row, command.revision)
+        self._replica.wrote(command.row, command.revision, whole=command.is_document)
         return stored
 
     def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:

@@ -29,7 +29,7 @@ LOAD_SECONDS = scaled(120.0)
 READS = frozenset({"read", "migrations"})
 """Calls that this host's own replica answers while no server is there to load the full one from."""
 
-WRITES = frozenset({"write", "write_policy", "write_node"})
+WRITES = frozenset({"write", "write_entities"})
 """Calls that return what is stored, and only once this host's own replica has it."""
 
 

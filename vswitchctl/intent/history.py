@@ -12,15 +12,19 @@ from __future__ import annotations
 import base64
 import json
 import zlib
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from vswitchctl.intent.sources import changed_sources, flat
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.state.intent import PolicyChange, Stored
-from vswitchctl.model.topology import SEPARATE, Topology, link_name
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import SEPARATE, Topology
 from vswitchctl.plurals import counted
+from vswitchctl.topology.change_set import (
+    SECTIONS,
+    ChangeSet,
+    flat_sources,
+    named_entities,
+)
 
 Form = dict[str, Any]
 """{'topology': ..., 'sources': ...}; {} for a topology that does not exist."""
@@ -42,7 +46,10 @@ NOUNS: Final = {
     "groups": "group", "acls": "ACL", "routers": "router",
 }  # fmt: skip
 
-MOST_SAID: Final = 4
+MAX_SOURCE_LOOKUPS: Final = 1000
+"""If more sources change, copying all stored sources is faster than looking each source up."""
+
+MAX_SUMMARY_ITEMS: Final = 4
 """Maximum number of changes that a summary lists."""
 
 
@@ -50,7 +57,7 @@ def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
     """The Form of a document. Parallel links differ by their order. Uplinks without a LAN have ''."""
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if topology.links:
-        data["links"] = dict(zip(_link_keys(topology), data["links"], strict=True))
+        data["links"] = dict(zip(named_entities(topology, "links"), data["links"], strict=True))
     for node in data.get("nodes", {}).values():
         if node["kind"] == "uplink":
             node.setdefault("lan", "")
@@ -63,28 +70,41 @@ def outline_of(topology: Topology) -> Form:
     return {"topology": sections, "sources": {}}
 
 
-def forms_of(before: Stored, topology: Topology, sources: Mapping[str, str]) -> tuple[Form, Form]:
-    """Forms of the stored document and of the next one, without sections and sources that are alike."""
-    alike = {
-        name: spec.get_default(call_default_factory=True)
-        for name, spec in Topology.model_fields.items()
-        if name != "name" and getattr(topology, name) is getattr(before.topology, name)
-    }
-    now, former = flat(sources), flat(before.sources)
-    moved = changed_sources(now, former)
-    some, others = ({one: found[one] for one in moved if one in found} for found in (former, now))
+def forms_of(
+    change: ChangeSet, before: Stored, after: Topology, ordered: Collection[str] = SECTIONS
+) -> tuple[Form, Form]:
+    """Return the forms before and after a change, reduced to the entities and sources of the change.
+
+    The forms also list the names of the unchanged entities in the `ordered` sections. A patch between the
+    forms can therefore restore the order of these sections.
+    """
     return (
-        form_of(before.topology.model_copy(update=alike), some),
-        form_of(topology.model_copy(update=alike), others),
+        _reduced_form(change, before.topology, _old_sources(change, before), ordered),
+        _reduced_form(change, after, change.sources, ordered),
     )
 
 
-def _link_keys(topology: Topology) -> Iterator[str]:
-    seen: Counter[str] = Counter()
-    for link in topology.links:
-        name = link_name(link)
-        yield f"{name} {seen[name]}"
-        seen[name] += 1
+def _old_sources(change: ChangeSet, before: Stored) -> dict[str, str]:
+    sources = flat_sources(before.sources) if len(change.sources) > MAX_SOURCE_LOOKUPS else before.sources
+    return {entity: sources.get(entity, "") for entity in change.sources}
+
+
+def _reduced_form(
+    change: ChangeSet, topology: Topology, sources: Mapping[str, str], ordered: Collection[str]
+) -> Form:
+    empty = Topology(name=topology.name)
+    settings = {key: getattr(topology, key) for key in change.settings}
+    form = form_of(empty.model_copy(update=settings), {path: line for path, line in sources.items() if line})
+    for section in change.sections:
+        entities = named_entities(topology, section)
+        if not entities:
+            continue
+        changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
+        dumped = form_of(ChangeSet({section: changed}).applied(empty), {})["topology"].get(section, {})
+        # The placeholder is equal in both forms, so it never appears in a patch.
+        placeholders = dict.fromkeys(entities, True) if section in ordered else {}
+        form["topology"][section] = placeholders | dict(zip(changed, dumped.values(), strict=True))
+    return form
 
 
 def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
@@ -170,42 +190,21 @@ def _merged(target: Any, patch: Any) -> Any:
     return result
 
 
-def undo_of(change: PolicyChange, before: Stored) -> Patch:
-    """The patch from the document with the change back to `before`, at the cost of the change alone."""
-    entries = getattr(before.topology, change.section)
-    there = entries.get(change.name)
-    merge: Form = {"topology": {change.section: {change.name: _plain(there)}}}
-    merge |= _undo_sources(change, before)
-    order = {}
-    if change.value is None and change.name != next(reversed(entries), change.name):
-        order[f"topology/{change.section}"] = list(entries)
-    return _patch(merge, order)
+def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Patch:
+    """Return the patch that undoes a change. The forms come from `forms_of` with the same `ordered`."""
+    patch = difference(new, old)
+    incomplete = {f"topology/{section}" for section in SECTIONS if section not in ordered}
+    order = {path: names for path, names in patch.get("order", {}).items() if path not in incomplete}
+    return _patch(patch["merge"], order)
 
 
-def _plain(value: Any) -> Any:
-    """An ACL or group as a Form has it; None where there is none."""
-    if isinstance(value, tuple):
-        return [rule.model_dump(mode="json", exclude_defaults=True) for rule in value]
-    return None if value is None else value.model_dump(mode="json", exclude_defaults=True)
-
-
-def _undo_sources(change: PolicyChange, before: Stored) -> Form:
-    """Patch of the sources of the entity, and of each of its rules before and after."""
-    there = getattr(before.topology, change.section).get(change.name)
-    rules = range(1, len(there) + 1) if isinstance(there, tuple) else ()
-    names = (change.entity, *(f"{change.entity}/{number}" for number in rules))
-    was = {name: before.sources[name] for name in names if name in before.sources}
-    now = {name: text for name, text in change.sources.items() if text} if change.value is not None else {}
-    undo = {name: was.get(name) for name in {**was, **now} if was.get(name) != now.get(name)}
-    return {"sources": undo} if undo else {}
-
-
-def undo_of_move(former: Patch, change: PolicyChange, before: Stored) -> Patch:
-    """Update `former`, the patch that leads back from `before`, for a change of an entity's source alone."""
+def undo_of_move(former: Patch, change: ChangeSet, before: Stored) -> Patch:
+    """Return `former`, the patch that leads back from `before`, adapted to a change of sources only."""
     if former["merge"].get("sources", {}) is None:
         return former
-    sources = {**_undo_sources(change, before).get("sources", {}), **former["merge"].get("sources", {})}
-    return {**former, "merge": {**former["merge"], "sources": sources}}
+    old_sources = _old_sources(change, before)
+    sources = {path: line or None for path, line in old_sources.items() if line != change.sources[path]}
+    return {**former, "merge": {**former["merge"], "sources": sources | former["merge"].get("sources", {})}}
 
 
 # -- storage format ----------------------------------------------------------------------------------
@@ -234,8 +233,8 @@ def summary(before: Form, after: Form) -> str:
         text for section in NOUNS for text in _changes(section, old.get(section, {}), new.get(section, {}))
     ]
     said += [f"{name} changed" for name in ("description", "expect") if old.get(name) != new.get(name)]
-    more = len(said) - MOST_SAID
-    return ", ".join(said[:MOST_SAID]) + (f", and {more} more" if more > 0 else "") or "order changed"
+    more = len(said) - MAX_SUMMARY_ITEMS
+    return ", ".join(said[:MAX_SUMMARY_ITEMS]) + (f", and {more} more" if more > 0 else "") or "order changed"
 
 
 def contents(topology: Mapping[str, Any]) -> str:
@@ -259,10 +258,17 @@ def _said(section: str, names: Iterable[str], what: str) -> Iterator[str]:
         yield f"{counted(len(found), NOUNS[section])} {what}"
 
 
-def said_of(change: PolicyChange, there: bool) -> str:
-    """Summary of a change of policy in one line."""
-    what = "removed" if change.value is None else "changed" if there else "added"
-    if not isinstance(change.value, tuple):
-        return f"{change.noun} {change.name} {what}"
-    rules = counted(len(change.value), "rule")
-    return f"{change.noun} {change.name} {what} ({rules})"
+def entity_summary(change: ChangeSet, before: Topology) -> str:
+    """Describe the change of a single ACL, group or node with its links. Return '' for any other change."""
+    changed = [
+        (section, name, entity)
+        for section, entities in change.entities.items()
+        if section != "links"
+        for name, entity in entities.items()
+    ]
+    if len(changed) != 1 or change.settings:
+        return ""
+    section, name, entity = changed[0]
+    action = "removed" if entity is None else "changed" if name in getattr(before, section) else "added"
+    rules = f" ({counted(len(entity), 'rule')})" if isinstance(entity, tuple) else ""
+    return f"{NOUNS[section]} {name} {action}{rules}"

@@ -9,10 +9,11 @@ value of the wrong type; ovsdb-server refuses it.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 from uuid import UUID
 
+from vswitchctl.errors import InternalError
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.tables import UNSCOPED, Value
 
@@ -106,3 +107,13 @@ def _wire(value: Value) -> Any:
     if isinstance(value, dict):
         return ["map", [list(pair) for pair in value.items()]]
     return ["set", value] if isinstance(value, list) else value
+
+
+def assign(row: Any, columns: Mapping[str, Value]) -> None:
+    """Set columns. Raises InternalError for a value of the wrong type, which ovs' Row only logs."""
+    for column, value in columns.items():
+        setattr(row, column, value)
+        if getattr(row, column, None) != value:
+            raise InternalError(
+                f"column {column} of table {row._table.name} does not accept the value {value!r}"
+            )

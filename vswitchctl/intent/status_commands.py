@@ -11,8 +11,8 @@ from typing import Any
 
 import vswitchctl
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.commands import assign
 from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.operations import Operation, assign
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.tables import APPLIED, HOST, SAID_BY_HOSTS, Value
 from vswitchctl.model.views.common import Status
@@ -159,3 +159,17 @@ class OwnRowsCommand(IntentCommand):
 
 def _says(row: Any, columns: Mapping[str, Value]) -> bool:
     return all(getattr(row, name) == value for name, value in columns.items())
+
+
+def await_removal(
+    replica: Replica, topology: str, hosts: Collection[str], generation: int
+) -> Iterator[Operation]:
+    """Yield the operations that insert a status row for each host that must remove its part.
+
+    Each host deletes its row when it has finished. A host on which no daemon has ever run gets no row.
+    """
+    for host in sorted({row.name for row in replica.hosts()} & set(hosts)):
+        where = [["topology", "==", topology], ["host", "==", host]]
+        yield {"op": "delete", "table": APPLIED, "where": where}
+        row = {"host": host, "topology": topology, "generation": generation, "status": Status.APPLYING.value}
+        yield {"op": "insert", "table": APPLIED, "row": row}

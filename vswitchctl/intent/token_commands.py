@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.commands import assign
 from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.operations import assign
 from vswitchctl.intent.tables import TOKENS
 from vswitchctl.model.views.tokens import StoredToken
 

@@ -15,12 +15,13 @@ from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.memo import Latest, same
+from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import App
@@ -51,6 +52,7 @@ from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.members import addresses, with_members
 from vswitchctl.topology.queries.current_hosts import relocated
 from vswitchctl.topology.sharing import sharing
+from vswitchctl.topology.single_node import change_of
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
 from vswitchctl.topology.validate import all_checks
 
@@ -113,6 +115,25 @@ class Planner:
         with self._loop.paused():
             self._desired(candidate, self._here(document.topology, candidate), intent, self._observed())
         self._remote.plan(candidate, intent, flows=False)
+
+    def check_node(self, topology: str, name: str, document: NodeDocument) -> None:
+        """Raise Conflict if a single node needs a foreign device, or if a NIC would lose its protection."""
+        intent = self._read()
+        stored = find(intent, topology)
+        change = change_of(stored.declared, name, document)
+        links = change.written("links")
+        names = {name, *(split_end(end)[0] for link in links for end in link.ends)}
+        all_nodes = {**stored.declared.nodes, **change.entities["nodes"]}
+        nodes = {node_name: node for node_name, node in all_nodes.items() if node_name in names}
+        reduced = stored.declared.model_copy(update={"nodes": nodes, "links": links})
+        candidate = replace(stored, topology=reduced, document=None, members=())
+        with self._loop.paused():
+            ovs, netlink, facts = self._observed()
+        refuse_conflicts(candidate, intent, netlink, ovs, self._loop.host)
+        here = self._here(reduced, stored)
+        refuse_lost_protection(here, stored.declared, facts.vms)
+        refuse_bypassed(here, facts.vms)
+        refuse_taken_nics(here, intent, facts.vms)
 
     def plan(self, document: TopologyDocument, *, flows: bool = False, impact: bool = False) -> PlanView:
         """What an apply of `document` would do now. flows=True gives each flow change as a ChangeView too.

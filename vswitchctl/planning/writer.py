@@ -4,63 +4,24 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from vswitchctl.compiler.flow_limits import entity_errors
 from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.document.node_change import NodeDocument
-from vswitchctl.model.state.intent import PolicyChange, Stored, Unconfirmed
+from vswitchctl.model.state.intent import PolicyChange, Unconfirmed
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.planning.cluster_progress import Everywhere
+from vswitchctl.planning.entity_changes import node_change, refuse_invalid_change
 from vswitchctl.planning.older_hosts import refuse_new_entity_keys
 from vswitchctl.planning.plan import Planner
-from vswitchctl.planning.single_node import node_change
 from vswitchctl.plurals import counted
-from vswitchctl.topology.checks.subject import Subject
-from vswitchctl.topology.loading.marked_data import Path, Place, entity_of, place_in
-from vswitchctl.topology.validate import validate_policy
-
-
-class PolicyWriter:
-    """Writes a single ACL or group, validated and stored alone, at its own cost. Thread-safe.
-
-    The list of interfaces with ACLs is cached for each topology until its nodes change.
-    """
-
-    def __init__(self, store: Database) -> None:
-        self._store = store
-
-    def write(self, topology: str, change: PolicyChange, *, expected_generation: int | None = None) -> Stored:
-        """Raises InvalidTopology with all errors of the change, and what `write_policy` raises."""
-        refuse_new_entity_keys(change.value, lambda: self._store.read().get(topology), self._store.hosts)
-        return self._store.write_policy(
-            topology,
-            change,
-            lambda stored: refuse_invalid_change(stored, change),
-            expected_generation=expected_generation,
-        )
-
-
-def refuse_invalid_change(stored: Stored, change: PolicyChange) -> None:
-    """Raises InvalidTopology. stored: with the change; all else in it is valid."""
-    topology = stored.topology
-    own = change.sources
-
-    def place(path: Path) -> Place:
-        mine = entity_of(topology, path) == change.entity
-        return place_in(own if mine else stored.sources, topology, path)
-
-    subject = Subject(topology, changed_policy=frozenset({(change.section, change.name)}))
-    found = validate_policy(subject, place)
-    errors = tuple(finding for finding in found if finding.severity == "error")
-    if not errors:
-        errors = tuple(entity_errors(topology, "acls", subject.acls, place))
-    if errors:
-        raise InvalidTopology(errors)
+from vswitchctl.topology.change_set import (
+    policy_change_set,
+)
 
 
 class TopologyWriter:
@@ -78,7 +39,6 @@ class TopologyWriter:
         self._inventory = inventory
         self._planner = planner
         self._operations = operations
-        self._policy = PolicyWriter(store)
         self._journal = journal
 
     def apply(
@@ -152,9 +112,14 @@ class TopologyWriter:
 
         Raises InvalidTopology where the topology would not be valid with it, NotFound, Outdated.
         """
-        since = self._operations.moment()
-        stored = self._policy.write(topology, change, expected_generation=expected_generation)
-        return self._operations.begin("apply", stored, since)
+        refuse_new_entity_keys(change.value, lambda: self._store.read().get(topology), self._store.hosts)
+        request = EntityWrite(
+            topology,
+            lambda stored: policy_change_set(stored.topology, change),
+            refuse_invalid_change,
+            reads_members=False,
+        )
+        return self._write_entities(request, expected_generation)
 
     def change_node(
         self,
@@ -172,14 +137,17 @@ class TopologyWriter:
         source: 'file:line' of the node. create: raise Outdated where it is there already.
         Raises InvalidTopology where the topology would not be valid with it, NotFound, Outdated.
         """
+        if document is not None:
+            self._planner.check_node(topology, name, document)
         refuse_new_entity_keys(document, lambda: self._store.read().get(topology), self._store.hosts)
-        since = self._operations.moment()
-        stored = self._store.write_node(
-            topology,
-            name,
-            lambda now: node_change(now, name, document, source, create=create),
-            expected_generation=expected_generation,
+        request = EntityWrite(
+            topology, lambda stored: node_change(stored, name, document, source, create=create)
         )
+        return self._write_entities(request, expected_generation)
+
+    def _write_entities(self, request: EntityWrite, expected_generation: int | None) -> OperationView:
+        since = self._operations.moment()
+        stored = self._store.write_entities(request, expected_generation=expected_generation)
         return self._operations.begin("apply", stored, since)
 
     def destroy(

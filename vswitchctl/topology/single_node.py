@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.derived_macs import DERIVED
-from vswitchctl.model.document.node_change import NodeChange, NodeDocument, is_of, links_at
+from vswitchctl.model.document.node_change import NodeDocument, is_of, links_at
 from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (
@@ -25,6 +25,10 @@ from vswitchctl.model.topology import (
     split_end,
 )
 from vswitchctl.topology.addresses.pools import bare
+from vswitchctl.topology.change_set import (
+    ChangeSet,
+    node_change_set,
+)
 from vswitchctl.topology.checks.automatic_addresses import taken_over
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.loading.marked_data import Path
@@ -32,7 +36,7 @@ from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.validate import issues
 
 
-def change_of(topology: Topology, name: str, document: NodeDocument) -> NodeChange:
+def change_of(topology: Topology, name: str, document: NodeDocument) -> ChangeSet:
     """The change that puts the node in place, complete as a topology file would make it.
 
     A new node is `standalone`. Raises UserError where an interface without a link could have several.
@@ -72,7 +76,9 @@ def change_of(topology: Topology, name: str, document: NodeDocument) -> NodeChan
         }
     )
     complete = whole.nodes[name]
-    return NodeChange(name, complete if isinstance(complete, EndpointNode) else node, whole.links)
+    return node_change_set(
+        topology, name, complete if isinstance(complete, EndpointNode) else node, whole.links
+    )
 
 
 def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link]:
@@ -97,13 +103,12 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
             )
 
 
-def change_issues(before: Topology, change: NodeChange) -> tuple[Issue, ...]:
-    """Errors that the change makes, with paths in the topology with it. before: the valid one without."""
-    after = change.applied(before)
-    names = _concerned(before, after, change.name) | _related_by_keys(after, change.name)
+def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ...]:
+    """Return the errors that the change of one node adds to a valid topology. The paths refer to `after`."""
+    names = _concerned(before, after, name) | _related_by_keys(after, name)
     former, part = part_with(before, names), part_with(after, names)
-    found = list(_errors(part, after, change.name))
-    known = {key for key, _ in _errors(former, before, change.name)} if found else set()
+    found = list(_errors(part, after, name))
+    known = {key for key, _ in _errors(former, before, name)} if found else set()
     return (*(issue for key, issue in found if key not in known), *taken_over(part, former))
 
 

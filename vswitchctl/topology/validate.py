@@ -222,7 +222,7 @@ def validate(
     broken: frozenset[str] = frozenset(),
 ) -> tuple[Finding, ...]:
     """Every semantic finding of a topology. place: where a path of the topology was written."""
-    return in_order(_finding(issue, place(issue.path)) for issue in issues(topology, broken))
+    return in_order(finding_at(issue, place(issue.path)) for issue in issues(topology, broken))
 
 
 class _Submitted:
@@ -247,7 +247,7 @@ class _Submitted:
         last = self._last
         if last[0] != (layout, policy):
             self._last = last = (layout, policy), tuple(self._found(topology, layout))
-        return in_order(_finding(issue, place(issue.path)) for issue in last[1])
+        return in_order(finding_at(issue, place(issue.path)) for issue in last[1])
 
     def _found(self, topology: Topology, layout: bytes) -> Iterator[Issue]:
         try:
@@ -277,7 +277,7 @@ validate_submitted: Final = _Submitted()
 
 def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[Finding, ...]:
     """Return the errors and warnings of the checks that read ACLs and groups."""
-    return in_order(_finding(issue, place(issue.path)) for issue in _found(all_checks().policy, subject))
+    return in_order(finding_at(issue, place(issue.path)) for issue in _found(all_checks().policy, subject))
 
 
 def validate_edit(
@@ -294,11 +294,11 @@ def validate_edit(
             topology = with_chosen_addresses(topology, known)
         except NoAddressLeft as error:
             issue = _without_address(error)
-            return (_finding(issue, place(issue.path)),)
+            return (finding_at(issue, place(issue.path)),)
     if known is None or not _same_layout(topology, known):
         found = validate_submitted(topology, place)
         lost = automatic_addresses.taken_over(topology, known) if known is not None else ()
-        found = in_order((*found, *(_finding(issue, place(issue.path)) for issue in lost)))
+        found = in_order((*found, *(finding_at(issue, place(issue.path)) for issue in lost)))
     else:
         found = validate_policy(policy_subject(topology, known), place)
     return tuple(finding for finding in found if finding.severity == "error")
@@ -314,7 +314,7 @@ def new_value_errors(
         errors = [issue for issue in errors if issue not in accepted]
         if not errors:
             break
-    return in_order(_finding(issue, place(issue.path)) for issue in errors[:MAX_FINDINGS])
+    return in_order(finding_at(issue, place(issue.path)) for issue in errors[:MAX_FINDINGS])
 
 
 def _tightened_issues(subject: Subject) -> Iterator[Issue]:
@@ -338,5 +338,6 @@ def policy_subject(topology: Topology, stored: Topology) -> Subject:
     return Subject(topology, changed_policy=frozenset(changed))
 
 
-def _finding(issue: Issue, at: Place) -> Finding:
+def finding_at(issue: Issue, at: Place) -> Finding:
+    """Return an issue together with its file and line."""
     return Finding(issue.severity, at.file, at.line, path_text(issue.path), issue.message, issue.remedy)

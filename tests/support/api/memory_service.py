@@ -67,7 +67,7 @@ from vswitchctl.model.views.vms import (
     VmView,
 )
 from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.single_node import node_change
+from vswitchctl.planning.entity_changes import node_change
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.nearest import one_of
@@ -207,7 +207,6 @@ class MemoryService(DeclaredService):
         self.operations = Capability(
             get=self.operation, wait=self.wait_operation, is_here_alone=lambda _: False
         )
-        self.node_check = Capability(check=lambda *_: None)
         self.health = Capability(views=lambda kinds=(): self.health_views)
         self.protections = Capability(views=tuple)
         self.outgoing = Capability(leaving=lambda *_: Leaving(reading="r-1"))
@@ -392,7 +391,7 @@ class MemoryService(DeclaredService):
     ) -> OperationView:  # fmt: skip
         change = node_change(self.stored(topology), name, document, source, create=create)
         found = self._find(topology).document
-        sources = {**found.sources, **change.sources}
+        sources = {path: line for path, line in change.applied_sources(found.sources).items() if line}
         changed = TopologyDocument(topology=change.applied(found.topology), sources=sources)
         return self._store("apply", changed, expected_generation, "apply")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from threading import Event
 from typing import Any
 
@@ -12,9 +13,13 @@ import pytest
 from tests.support.database.intent_server import IntentServer
 from tests.support.samples.rich_topology import RICH
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
+from vswitchctl.topology.change_set import (
+    policy_change_set,
+)
 
 SECONDS = 60
 """Until a wait for an event counts as failed; nothing here takes this long."""
@@ -33,6 +38,16 @@ class Client(IntentDatabase):
         if self._pass_on is not None:
             self._pass_on()
 
+    def write_policy(
+        self, topology: str, change: PolicyChange, check: Callable[[Stored], None], **options: Any
+    ) -> Stored:
+        """Write one ACL or group. `check` receives the topology with the change."""
+        request = replace(
+            policy_write(topology, change),
+            check=lambda stored, changes: check(replace(stored, topology=changes.applied(stored.topology))),
+        )
+        return self.write_entities(request, **options)
+
     def wait_for(self, name: str, generation: int = 1, line: tuple[str, str] | None = None) -> Stored:
         """line: an entity and the source that it is to have by then."""
         while True:
@@ -42,6 +57,13 @@ class Client(IntentDatabase):
             if stored is not None and stored.generation >= generation and there:
                 return stored
             assert self._news.wait(SECONDS), f"generation {generation} of '{name}' never came"
+
+
+def policy_write(topology: str, change: PolicyChange) -> EntityWrite:
+    """Return the request that writes one ACL or group without validation."""
+    return EntityWrite(
+        topology, lambda stored: policy_change_set(stored.topology, change), reads_members=False
+    )
 
 
 Open = Callable[..., Client]

@@ -6,7 +6,7 @@ import pytest
 
 from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.commands import check_texts
+from vswitchctl.intent.changed_rows import check_texts
 from vswitchctl.intent.device_claims import Claims, check_claims
 from vswitchctl.intent.rows import Part, to_part
 from vswitchctl.model.topology import Topology

@@ -8,11 +8,12 @@ from uuid import uuid4
 
 import pytest
 
+from tests.support.database.clients import policy_write
 from tests.support.simulation.compiled import allocated
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.commands import WritePolicyCommand, WriteTopologyCommand
 from vswitchctl.intent.rows import Part, place_rules, to_part, to_stored
 from vswitchctl.intent.tables import CONFIRMATION, MEMBER
+from vswitchctl.intent.write_command import DocumentWrite, WriteCommand
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology
@@ -60,7 +61,9 @@ def test_a_roll_back_that_a_confirmation_overtakes_changes_nothing() -> None:
     """The database has refused its first run, for the confirmation was stored before."""
     replica: Any = Replica(trial("br-a", "br-b"))
     replica.await_confirmation()
-    command = WriteTopologyCommand(replica, "hv1", trial("br-a"), {}, 2, rolled_back_to=1, unconfirmed=True)
+    command = WriteCommand(
+        replica, "hv1", DocumentWrite(trial("br-a"), {}), 2, rolled_back_to=1, unconfirmed=True
+    )
     command.run_idl(TRANSACTION)
     replica.rows.clear()
     with pytest.raises(NotFound, match="has no change that is waiting for confirmation"):
@@ -69,8 +72,8 @@ def test_a_roll_back_that_a_confirmation_overtakes_changes_nothing() -> None:
 
 def test_a_write_that_a_change_with_confirmation_overtakes_is_refused() -> None:
     replica: Any = Replica(trial("br-a"))
-    whole = WriteTopologyCommand(replica, "hv1", trial("br-a", "br-b"), {}, None)
-    one = WritePolicyCommand(replica, "hv1", "trial", PolicyChange("acls", "web", ()), lambda _: None, None)
+    whole = WriteCommand(replica, "hv1", DocumentWrite(trial("br-a", "br-b"), {}), None)
+    one = WriteCommand(replica, "hv1", policy_write("trial", PolicyChange("acls", "web", ())))
     for command in (whole, one):
         command.run_idl(TRANSACTION)
     replica.await_confirmation()
@@ -84,7 +87,7 @@ def test_what_another_client_wrote_first_is_not_taken_for_its_own() -> None:
     replica: Any = Replica(trial("br-a"))
     rules = (Rule.model_validate({"direction": "in", "action": "allow"}),)
     change = PolicyChange("acls", "web", rules)
-    command = WritePolicyCommand(replica, "hv1", "trial", change, lambda _: None, None)
+    command = WriteCommand(replica, "hv1", policy_write("trial", change))
     command.run_idl(TRANSACTION)
     assert command.row == replica.part("trial").row
     overtaken: Any = Replica(trial("br-a").model_copy(update={"acls": {"web": rules}}))

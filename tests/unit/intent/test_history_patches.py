@@ -11,20 +11,25 @@ from tests.support.samples.rich_topology import RICH, names_in_order
 from tests.support.simulation.strategies import topologies
 from vswitchctl.intent.history import (
     NOUNS,
+    Patch,
     difference,
     document_of,
+    entity_summary,
     form_of,
+    forms_of,
     packed,
     patched,
-    said_of,
     summary,
-    undo_of,
     undo_of_move,
+    undo_patch,
     unpacked,
 )
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
+from vswitchctl.topology.change_set import (
+    policy_change_set,
+)
 
 SOURCES = {
     "topology": "rich.yaml:1",
@@ -114,7 +119,13 @@ CHANGES = [
     PolicyChange("groups", "nets", Group(addresses=("10.0.0.0/8",)), "g.yaml:4"),
     PolicyChange("groups", "ends", None),
     PolicyChange("groups", "fresh", Group()),
+    PolicyChange("groups", "ends", Group(addresses=("0.0.0.0/0",))),  # The undo must remove the new key.
 ]
+
+
+def undo_of(policy: PolicyChange, before: Stored) -> Patch:
+    change = policy_change_set(before.topology, policy)
+    return undo_patch(*forms_of(change, before, change.applied(before.topology)))
 
 
 def changed(before: Stored, change: PolicyChange) -> Stored:
@@ -144,7 +155,7 @@ def test_an_entity_that_moves_to_another_line_has_its_former_one_in_the_generati
     after = changed(before, first)
     moved = PolicyChange("acls", "web", RULES, "web.yaml:9")
     again = changed(after, moved)
-    back = undo_of_move(undo_of(first, before), moved, after)
+    back = undo_of_move(undo_of(first, before), policy_change_set(after.topology, moved), after)
     form = patched(form_of(again.topology, again.sources), back)
     assert document_of(form) == (before.topology, before.sources)
 
@@ -162,5 +173,5 @@ def test_summaries() -> None:
     labelled = {**RICH["hosts"], "hv1": {**RICH["hosts"]["hv1"], "labels": {"rack": "new"}}}
     assert summary(form, form_of(rich(hosts=labelled), {})) == "host hv1 changed"
     assert set(NOUNS) | {"name", "description", "expect"} == set(Topology.model_fields)
-    assert said_of(CHANGES[0], True) == "ACL web changed (1 rule)"
-    assert said_of(CHANGES[8], True) == "group ends removed"
+    assert entity_summary(policy_change_set(rich(), CHANGES[0]), rich()) == "ACL web changed (1 rule)"
+    assert entity_summary(policy_change_set(rich(), CHANGES[8]), rich()) == "group ends removed"

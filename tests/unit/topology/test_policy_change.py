@@ -17,7 +17,10 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Group, Topology
-from vswitchctl.planning.writer import refuse_invalid_change
+from vswitchctl.planning.entity_changes import refuse_invalid_change
+from vswitchctl.topology.change_set import (
+    policy_change_set,
+)
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.policy_file import load_entry
@@ -26,9 +29,8 @@ from vswitchctl.topology.validate import all_checks, validate, validate_edit, va
 
 
 def errors_alone(topology: Topology, change: PolicyChange, **sources: str) -> list[Finding]:
-    changed = Stored(change.applied(topology), 2, {}, sources)
     try:
-        refuse_invalid_change(changed, change)
+        refuse_invalid_change(Stored(topology, 1, {}, sources), policy_change_set(topology, change))
     except InvalidTopology as error:
         return [finding for finding in error.findings if isinstance(finding, Finding)]
     return []

@@ -18,7 +18,7 @@ from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.planning.single_node import node_change
+from vswitchctl.planning.entity_changes import node_change
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import MemberNodes, with_members
 

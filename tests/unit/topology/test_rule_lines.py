@@ -14,8 +14,11 @@ from vswitchctl.intent.operations import operations
 from vswitchctl.intent.rows import sources_of, to_part
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.writer import refuse_invalid_change
+from vswitchctl.planning.entity_changes import refuse_invalid_change
 from vswitchctl.topology import TopologyBuilder, load_text
+from vswitchctl.topology.change_set import (
+    policy_change_set,
+)
 from vswitchctl.topology.loading.marked_data import Place, place_in
 from vswitchctl.topology.loading.policy_file import load_entry
 
@@ -166,9 +169,8 @@ def test_a_finding_about_a_rule_of_an_acl_that_is_put_in_place_has_its_line() ->
     missing = rules.acls["web"][0].model_copy(update={"from": rules.acls["web"][0].peer.model_copy(
         update={"group": "none"})})  # fmt: skip
     change = PolicyChange("acls", "web", (rules.acls["web"][1], missing), "new.yaml:1", (2, 7))
-    changed = Stored(change.applied(known.topology), 2, known.tags, known.sources)
     with pytest.raises(InvalidTopology) as refused:
-        refuse_invalid_change(changed, change)
+        refuse_invalid_change(known, policy_change_set(known.topology, change))
     (finding,) = refused.value.findings
     assert (finding.file, finding.line) == ("new.yaml", 7)  # type: ignore[attr-defined]
 

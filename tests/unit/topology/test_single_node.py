@@ -11,18 +11,21 @@ from hypothesis import strategies as st
 from tests.support.simulation.policies import document
 from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.history import document_of, form_of, patched
-from vswitchctl.intent.node_command import undo_of_node
-from vswitchctl.model.document.node_change import NodeChange, NodeDocument, links_at
+from vswitchctl.intent.history import document_of, form_of, forms_of, patched, undo_patch
+from vswitchctl.model.document.node_change import NodeDocument, links_at
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Link, Topology
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.single_node import node_change
-from vswitchctl.topology.single_node import change_issues
+from vswitchctl.planning.entity_changes import node_change
+from vswitchctl.topology.change_set import (
+    ChangeSet,
+    node_change_set,
+)
+from vswitchctl.topology.single_node import node_issues
 from vswitchctl.topology.validate import validate
 
 
-def changes(random: Random, topology: Topology) -> list[NodeChange]:
+def changes(random: Random, topology: Topology) -> list[ChangeSet]:
     """Good and bad ones: removed, copied under another name, and with values of others or of none."""
     ends = topology.endpoints()
     name, other = random.sample(
@@ -39,15 +42,15 @@ def changes(random: Random, topology: Topology) -> list[NodeChange]:
     links = links_at(topology, name)
     copied = tuple(Link(ends=tuple(end.replace(f"{name}:", "copy:") for end in link.ends)) for link in links)
     return [
-        NodeChange(name, None),
-        NodeChange("copy", node, copied),
-        NodeChange("copy", with_interface(ip=()), copied),
-        NodeChange(name, with_interface(ip=taken.ip, network=taken.network), links),
-        NodeChange(name, with_interface(network="nothing"), links),
-        NodeChange(name, with_interface(acls=("nothing",)), links),
-        NodeChange(name, with_interface(mac=topology.endpoint_mac(next(iter(ends)))), links),
-        NodeChange(name, node, (Link(ends=(f"{name}:{interface}", "nothing")),)),
-        NodeChange(name, node.model_copy(update={"tenant": "nothing"}), links),
+        node_change_set(topology, name, None),
+        node_change_set(topology, "copy", node, copied),
+        node_change_set(topology, "copy", with_interface(ip=()), copied),
+        node_change_set(topology, name, with_interface(ip=taken.ip, network=taken.network), links),
+        node_change_set(topology, name, with_interface(network="nothing"), links),
+        node_change_set(topology, name, with_interface(acls=("nothing",)), links),
+        node_change_set(topology, name, with_interface(mac=topology.endpoint_mac(next(iter(ends)))), links),
+        node_change_set(topology, name, node, (Link(ends=(f"{name}:{interface}", "nothing")),)),
+        node_change_set(topology, name, node.model_copy(update={"tenant": "nothing"}), links),
     ]
 
 
@@ -58,7 +61,10 @@ def test_alone_it_is_refused_exactly_where_the_whole_would_be(seed: int) -> None
     topology = document(random)
     for change in changes(random, topology):
         whole = {f.message for f in validate(change.applied(topology)) if f.severity == "error"}
-        alone = {issue.message for issue in change_issues(topology, change)}
+        alone = {
+            issue.message
+            for issue in node_issues(topology, change.applied(topology), *change.entities["nodes"])
+        }
         assert bool(alone) == bool(whole), (change, whole, alone)
         assert not whole or alone & whole
 
@@ -71,7 +77,9 @@ def test_a_change_is_undone_by_its_patch(seed: int) -> None:
     stored = Stored(topology, 1, {}, {"nodes/a": "t.yaml:3"})
     for change in changes(random, topology):
         after = change.applied(topology)
-        back, _ = document_of(patched(form_of(after, {}), undo_of_node(change, stored, after)))
+        back, _ = document_of(
+            patched(form_of(after, {}), undo_patch(*forms_of(change, stored, after, ()), ()))
+        )
         assert back.nodes == topology.nodes
         assert set(back.links) == set(topology.links)
 

@@ -24,7 +24,7 @@ from vswitchctl.model.topology import EndpointNode, Name
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
-from vswitchctl.planning.single_node import planned_document
+from vswitchctl.planning.entity_changes import planned_document
 from vswitchctl.topology.nearest import one_of
 
 router = noun_router("nodes", "/topologies/{topology}/nodes")
@@ -63,7 +63,6 @@ async def put_node(
     def start() -> OperationView:
         create = write.condition.absent
         expected = write.expected(topology) or None
-        write.host.node_check.check(topology, name, document)
         return write.host.writer.change_node(
             topology, name, document, source, expected_generation=expected, create=create
         )

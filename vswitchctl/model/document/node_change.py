@@ -1,9 +1,7 @@
-"""A single node with interfaces, and its links: the change of one in a running topology."""
+"""The document that describes a single namespace or VM together with its links."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -17,7 +15,6 @@ from vswitchctl.model.topology import (
     Topology,
     Tun,
     Vm,
-    link_name,
 )
 
 
@@ -53,29 +50,6 @@ class NodeDocument(BaseModel):
         return data
 
 
-@dataclass(frozen=True, slots=True)
-class NodeChange:
-    """One node, added, replaced or removed. node: None to remove it. sources: entity -> 'file:line'."""
-
-    name: str
-    node: Namespace | Vm | None
-    links: tuple[Link, ...] = ()
-    sources: Mapping[str, str] = field(default_factory=dict)
-
-    def applied(self, topology: Topology) -> Topology:
-        """The topology with this change; everything else in it is the same objects."""
-        nodes = dict(topology.nodes)
-        if self.node is None:
-            nodes.pop(self.name, None)
-        else:
-            nodes[self.name] = self.node
-        fresh = {link_name(link): link for link in self.links}
-        own = set(map(id, links_at(topology, self.name)))
-        links = [fresh.pop(link_name(link), None) if id(link) in own else link for link in topology.links]
-        kept = tuple(link for link in links if link is not None)
-        return topology.model_copy(update={"nodes": nodes, "links": (*kept, *fresh.values())})
-
-
 def is_of(link: Link, node: str) -> bool:
     """Whether an end of the link is at an interface of the node."""
     a, b = link.ends
@@ -101,15 +75,4 @@ def links_at(topology: Topology, node: str) -> tuple[Link, ...]:
     start = f"{node}:"
     return tuple(
         link for link in topology.links if link.ends[0].startswith(start) or link.ends[1].startswith(start)
-    )
-
-
-def entities_at(topology: Topology, name: str) -> tuple[str, ...]:
-    """The entities of a node and its links, by the names that owners and sources use."""
-    node = topology.nodes.get(name)
-    interfaces = node.interfaces if isinstance(node, EndpointNode) else ()
-    return (
-        f"nodes/{name}",
-        *(f"interfaces/{name}:{interface}" for interface in interfaces),
-        *(f"links/{link_name(link)}" for link in links_at(topology, name)),
     )

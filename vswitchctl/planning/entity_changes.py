@@ -1,29 +1,37 @@
-"""Add, change or remove a single node of a running topology: validated and stored alone."""
+"""Prepare and validate the change sets of single nodes, ACLs and groups."""
 
 from __future__ import annotations
 
-from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, limit_errors
+from functools import partial
+
+from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, entity_errors, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound, Outdated, UserError
-from vswitchctl.model.document.node_change import NodeChange, NodeDocument, entities_at
+from vswitchctl.model.document.node_change import NodeDocument, links_at
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.addresses.automatic import with_chosen_addresses
-from vswitchctl.topology.document import Finding, in_order
-from vswitchctl.topology.loading.marked_data import entity_of, path_text, place_in
+from vswitchctl.topology.change_set import (
+    ChangeSet,
+    node_change_set,
+)
+from vswitchctl.topology.checks.subject import Subject
+from vswitchctl.topology.document import in_order
+from vswitchctl.topology.loading.marked_data import place_in
 from vswitchctl.topology.members import addresses
 from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.queries.routing import networks_of
-from vswitchctl.topology.single_node import change_issues, change_of
+from vswitchctl.topology.single_node import change_of, node_issues
+from vswitchctl.topology.validate import finding_at, validate_policy
 
 
 def node_change(
     stored: Stored, name: str, document: NodeDocument | None, source: str = "", *, create: bool = False
-) -> NodeChange:
-    """The change that puts a node in place, with addresses chosen, or removes it where document is None.
+) -> ChangeSet:
+    """Return the validated change set that stores a node, or that removes the node if `document` is None.
 
-    stored: the valid topology without the change. source: 'file:line' of the node. create: it must be new.
-    Raises InvalidTopology with all errors of the change, UserError, NotFound, and Outdated for `create`.
+    The change set contains the chosen addresses. `source` is the 'file:line' of the node. Raises Outdated if
+    `create` is set and the node exists. Also raises InvalidTopology, UserError and NotFound.
     """
     topology = stored.declared
     if create and name in topology.nodes:
@@ -32,15 +40,15 @@ def node_change(
             "to replace the node, send its ETag in If-Match instead of sending If-None-Match",
         )
     if document is None:
-        change = removal_of(stored, name)
+        change = _removal_change(stored, name)
     else:
         change = change_of(topology, name, document)
         after = with_chosen_addresses(change.applied(topology), topology, addresses(stored.members), name)
-        complete = after.nodes[name]
-        sources = dict.fromkeys(entities_at(after, name), source) if source else {}
-        if isinstance(complete, EndpointNode):
-            change = NodeChange(name, complete, change.links, sources)
-    _refuse_invalid(stored, change)
+        node, links = after.nodes[name], change.written("links")
+        if node == topology.nodes.get(name) and set(links) == set(links_at(topology, name)):
+            return ChangeSet()
+        change = node_change_set(topology, name, node, links, source)
+    refuse_invalid_change(stored, change)
     return change
 
 
@@ -50,12 +58,12 @@ def planned_document(stored: Stored, name: str, document: NodeDocument | None) -
     return TopologyDocument(topology=topology, sources=dict(stored.sources), exact=True)
 
 
-def removal_of(stored: Stored, name: str) -> NodeChange:
-    """Raises NotFound, UserError."""
+def _removal_change(stored: Stored, name: str) -> ChangeSet:
+    """Return the change set that removes a declared namespace or VM. Raises NotFound and UserError."""
     topology = stored.declared
     node = topology.nodes.get(name)
     if isinstance(node, EndpointNode):
-        return NodeChange(name, None)
+        return node_change_set(topology, name, None)
     if name in stored.topology.nodes and node is None:
         raise UserError(
             (
@@ -77,29 +85,35 @@ def removal_of(stored: Stored, name: str) -> NodeChange:
     raise NotFound(message, one_of(name, known, "choose one of these namespaces and VMs:"))
 
 
-def _refuse_invalid(stored: Stored, change: NodeChange) -> None:
-    """Raise InvalidTopology. stored: without the change, and valid."""
-    after = change.applied(stored.declared)
-    own = entities_at(after, change.name)
-    found = []
-    for issue in change_issues(stored.declared, change):
-        sources = change.sources if entity_of(after, issue.path) in own else stored.sources
-        at = place_in(sources, after, issue.path)
-        found.append(Finding("error", at.file, at.line, path_text(issue.path), issue.message, issue.remedy))
-    if not found and _may_exceed_limits(after, change):
-        sources = {**stored.sources, **change.sources}
-        found += limit_errors(after, sources, lambda: [stored.declared], LAYOUT_LIMITS)
-    if found:
-        raise InvalidTopology(in_order(found))
+def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
+    """Raise InvalidTopology with the errors that a change adds to the stored topology.
+
+    The change must be limited to ACLs and groups, or to one namespace or VM with its links.
+    """
+    before = stored.declared
+    after, sources = change.applied(before), change.applied_sources(stored.sources)
+    place = partial(place_in, sources, after)
+    if change.is_policy_only:
+        changed = frozenset((section, name) for section, names in change.entities.items() for name in names)
+        subject = Subject(after, changed_policy=changed)
+        errors = tuple(finding for finding in validate_policy(subject, place) if finding.severity == "error")
+        errors = errors or tuple(entity_errors(after, "acls", subject.acls, place))
+    else:
+        (node,) = change.entities["nodes"]
+        errors = in_order(finding_at(issue, place(issue.path)) for issue in node_issues(before, after, node))
+        if not errors and _may_exceed_limits(after, change):
+            errors = in_order(limit_errors(after, sources, lambda: [before], LAYOUT_LIMITS))
+    if errors:
+        raise InvalidTopology(errors)
 
 
-def _may_exceed_limits(topology: Topology, change: NodeChange) -> bool:
+def _may_exceed_limits(topology: Topology, change: ChangeSet) -> bool:
     """Check whether the node can raise a flow count that has a limit.
 
     Measuring these counts is slow in a large topology. An interface in a router's network may give its bridge
     a copy of all routes and port forwards.
     """
-    interfaces = change.node.interfaces.values() if change.node is not None else ()
+    interfaces = (interface for node in change.written("nodes") for interface in node.interfaces.values())
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)
     routed = {network for router in routers for network in networks_of(router)}
     return any(interface.allowed or interface.network in routed for interface in interfaces)

@@ -9,12 +9,15 @@ from hypothesis import strategies as st
 
 from tests.support.simulation.policies import document, policy
 from vswitchctl.intent.allocation import allocate_rules, allocate_tags, allocate_zones
+from vswitchctl.intent.changed_rows import edit_rows
+from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.history import difference, form_of, forms_of, summary
-from vswitchctl.intent.policy_rows import new_parts, of_policy, with_policy
 from vswitchctl.intent.rows import Part, to_part, to_stored
-from vswitchctl.intent.sources import changed_sources
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
+from vswitchctl.topology.change_set import (
+    document_change_set,
+)
 from vswitchctl.topology.sharing import shares_layout
 
 
@@ -28,7 +31,7 @@ def rows(topology: Topology, sources: dict[str, str], part: Part | None, stored:
 def sources_of(topology: Topology, random: Random) -> dict[str, str]:
     rules = [f"acls/{name}/{n}" for name, acl in topology.acls.items() for n in range(1, len(acl) + 1)]
     policy = [f"{section}/{name}" for section in ("acls", "groups") for name in getattr(topology, section)]
-    layout = [entity for entity in entities(topology) if not of_policy([entity])]
+    layout = [entity for entity in entities(topology) if not entity.startswith(("acls/", "groups/"))]
     return dict.fromkeys(layout, "t.yaml:1") | {
         entity: f"t.yaml:{random.randint(2, 4)}" for entity in (*policy, *rules) if random.random() < 0.9
     }
@@ -54,17 +57,16 @@ def test_rows_and_history_are_those_of_the_whole(seed: int) -> None:
     edited = stored.topology.model_copy(update=changed)
     sources = sources_of(edited, random)
     assert shares_layout(edited, stored.topology)
-    moved, places = changed_sources(sources, stored.sources), allocate_rules(edited, stored)
-    assert of_policy(moved)
+    change = document_change_set(stored, edited, sources)
+    assert change.is_policy_only
 
-    found = with_policy(part, stored, edited, sources, moved, places)
+    found, _ = edit_rows(part, stored, change, edited, sources, Claims)
     whole = rows(edited, sources, part, stored)
     assert found == whole
     assert to_stored(whole).topology == edited
-    unchanged = {id(child) for column in part.parts.values() for child in column.values()}
-    assert all(id(child) not in unchanged for child in new_parts(found, part))
+    assert all(found.parts[column] is part.parts[column] for column in part.parts.keys() - changed.keys())
 
     old, new = form_of(stored.topology, stored.sources), form_of(edited, sources)
-    few_old, few_new = forms_of(stored, edited, sources)
+    few_old, few_new = forms_of(change, stored, edited)
     assert difference(few_new, few_old) == difference(new, old)
     assert summary(few_old, few_new) == summary(old, new)

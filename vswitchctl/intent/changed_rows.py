@@ -1,0 +1,294 @@
+"""Calculate the rows of a topology after a change set, and allocate the numbers that the rows contain.
+
+`edit_rows` builds only the rows of the changed entities. All other rows remain the same objects, so they are
+not compared either. `rebuild_rows` builds all rows, for changes that may affect the numbers or claims of
+other entities. In both cases, the transaction contains only the rows that differ. The module is pure.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import replace
+from itertools import count, takewhile
+
+from vswitchctl.errors import Conflict, InvalidTopology
+from vswitchctl.intent.allocation import (
+    ZONES,
+    Claimed,
+    allocate_meters,
+    allocate_rules,
+    allocate_tags,
+    allocate_vnis,
+    allocate_zones,
+    claims,
+)
+from vswitchctl.intent.device_claims import Claims, check_claims
+from vswitchctl.intent.rows import (
+    INTERFACES,
+    NETWORKS,
+    POSITION_STRIDE,
+    Key,
+    Part,
+    entity_part,
+    meters_of,
+    place_children,
+    place_rules,
+    sources_of,
+    to_part,
+    with_child,
+    without_child,
+    zones_of,
+)
+from vswitchctl.intent.tables import ACL, CLAIM, CLAIMS, TOPOLOGY, Held, Value
+from vswitchctl.model.document.node_change import is_of, links_at
+from vswitchctl.model.meter import NUMBERS
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import EndpointNode, Link, Topology, link_name
+from vswitchctl.topology.change_set import (
+    ChangeSet,
+    node_change_set,
+)
+from vswitchctl.topology.sharing import POLICY_SECTIONS
+from vswitchctl.topology.single_node import part_with
+
+COLUMNS = {held.column: held for held in TOPOLOGY.holds}
+NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
+"""The column of the topology's row for each kind of node."""
+
+
+def rebuild_rows(
+    old_rows: Part | None,
+    before: Stored | None,
+    topology: Topology,
+    sources: Mapping[str, str],
+    host: str,
+    others: Claims,
+) -> tuple[Part, Stored]:
+    """Return all rows of a topology, and the contents of these rows with the generation 0.
+
+    `host` becomes the home of a new topology. `others` contains the claims of all other topologies. Raises
+    Conflict and InvalidTopology.
+    """
+    home = (old_rows.columns["home"] if old_rows is not None else "") or host
+    check_claims(topology, home, others)
+    tags = allocate_tags(topology, _network_numbers(old_rows, "tag"))
+    zones = allocate_zones(topology, zones_of(old_rows) if old_rows is not None else {}, others.zones(home))
+    meters = allocate_meters(topology, meters_of(old_rows) if old_rows is not None else {})
+    vnis = allocate_vnis(topology, _network_numbers(old_rows, "tunnel_key"), others.vnis())
+    places = allocate_rules(topology, before)
+    rows = to_part(topology, sources, tags, home, old_rows, zones, meters, vnis, places)
+    check_texts(rows)
+    return rows, Stored(topology, 0, tags, sources_of(rows), zones, meters, vnis, home, places=places)
+
+
+def _network_numbers(rows: Part | None, column: str) -> dict[str, int]:
+    """Return the number in a column for each network that has a number there."""
+    networks = rows.parts[NETWORKS].values() if rows is not None else ()
+    return {row.columns["name"]: row.columns[column] for row in networks if row.columns[column]}
+
+
+def can_edit_rows(change: ChangeSet, before: Topology) -> bool:
+    """Return whether a change is limited to ACLs and groups, or to one namespace or VM with its links."""
+    if change.is_policy_only:
+        return True
+    nodes, links = change.entities.get("nodes", {}), change.entities.get("links", {})
+    if len(nodes) != 1 or change.order or change.settings or not change.sections <= {"nodes", "links"}:
+        return False
+    ((name, node),) = nodes.items()
+    if not all(
+        version is None or isinstance(version, EndpointNode) for version in (node, before.nodes.get(name))
+    ):
+        return False
+    own_links = tuple(link for link in change.written("links") if is_of(link, name))
+    own = node_change_set(before, name, node, own_links)
+    return links.keys() <= own.entities["links"].keys() and change.sources.keys() <= own.sources.keys()
+
+
+def edit_rows(
+    old_rows: Part,
+    before: Stored,
+    change: ChangeSet,
+    topology: Topology,
+    sources: Mapping[str, str],
+    read_claims: Callable[[], Claims],
+) -> tuple[Part, Stored]:
+    """Return the rows after a change that `can_edit_rows` accepts, and the contents of these rows.
+
+    `topology` and `sources` already include the change. The returned contents still have the old generation
+    and the old sources. Raises Conflict and InvalidTopology.
+    """
+    rows = replace(old_rows, parts=dict(old_rows.parts))
+    after = replace(before, topology=topology, places=allocate_rules(topology, before))
+    for section in POLICY_SECTIONS:
+        moved = {path.split("/")[1] for path in change.sources if path.startswith(f"{section}/")}
+        if moved or section in change.sections:
+            names = moved.union(change.entities.get(section, ()))
+            rows.parts[section] = _policy_rows(old_rows, section, names, after, sources)
+    for name in change.entities.get("nodes", ()):
+        old, new = part_with(before.topology, {name}), part_with(topology, {name})
+        others = read_claims()
+        check_claims(new, before.home, others)
+        zones, meters = _allocate_node_numbers(new, before, others)
+        after = replace(after, zones={**before.zones, **zones}, meters={**before.meters, **meters})
+        rows = _with_node(rows, name, old, new, sources, zones, meters)
+        rows = _with_links(rows, links_at(old, name), links_at(new, name), sources)
+        rows = _with_claims(rows, _node_claims(old, name, before.zones), _node_claims(new, name, zones))
+    return rows, after
+
+
+def _entity_rows(held: Held, name: str, entity: object, sources: Mapping[str, str]) -> Part:
+    rows = entity_part(held.table, name, entity, sources)
+    check_texts(rows)
+    return rows
+
+
+def _policy_rows(
+    rows: Part, section: str, changed: Collection[str], after: Stored, sources: Mapping[str, str]
+) -> dict[Key, Part]:
+    """Return the rows of all ACLs or of all groups, with new rows for the `changed` names."""
+    old, new = rows.parts[section], dict[Key, Part]()
+    for name, entity in getattr(after.topology, section).items():
+        if name not in changed:
+            new[name, 0] = old[name, 0]
+            continue
+        new[name, 0] = _entity_rows(COLUMNS[section], name, entity, sources)
+        if COLUMNS[section].table is ACL:
+            place_rules(new[name, 0], after.places.get(name, ()))
+    return place_children(new, old)
+
+
+def _allocate_node_numbers(
+    reduced: Topology, before: Stored, others: Claims
+) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the conntrack zones and the meter numbers for the only namespace or VM in `reduced`."""
+    endpoints, limited = reduced.endpoints(), set(reduced.limited())
+    with_acls = [endpoint for endpoint, interface in endpoints.items() if interface.acls]
+    with_limits = [endpoint for endpoint in endpoints if endpoint in limited]
+    other_zones = [zone for _, zone in others.zones(before.home)]
+    return (
+        _allocate(with_acls, before.zones, other_zones, ZONES, "conntrack zone"),
+        _allocate(with_limits, before.meters, (), NUMBERS, "meter"),
+    )
+
+
+def _allocate(
+    endpoints: Iterable[str], stored: Mapping[str, int], reserved: Iterable[int], pool: range, noun: str
+) -> dict[str, int]:
+    """Give each endpoint its stored number or the lowest free number. Raises Conflict."""
+    used, numbers = {*stored.values(), *reserved}, dict[str, int]()
+    free = (number for number in pool if number not in used)
+    for endpoint in endpoints:
+        number = stored[endpoint] if endpoint in stored else next(free, None)
+        if number is None:
+            raise Conflict(
+                f"no free {noun} is left for interface '{endpoint}'", "remove interfaces that are not used"
+            )
+        numbers[endpoint] = number
+    return numbers
+
+
+def _with_node(
+    rows: Part,
+    name: str,
+    old: Topology,
+    new: Topology,
+    sources: Mapping[str, str],
+    zones: Mapping[str, int],
+    meters: Mapping[str, int],
+) -> Part:
+    """Return the rows with one node added, replaced or removed. The nodes of all kinds share one order."""
+    old_node, node = old.nodes.get(name), new.nodes.get(name)
+    if old_node is None:
+        siblings = (row for held in NODE_COLUMNS.values() for row in rows.parts[held.column].values())
+        position = max((row.columns["position"] for row in siblings), default=0) + POSITION_STRIDE
+    else:
+        column = NODE_COLUMNS[old_node.kind].column
+        position = rows.parts[column][name, 0].columns["position"]
+        if node is None or node.kind != old_node.kind:
+            rows = without_child(rows, column, name)
+    if node is not None:
+        node_rows = _entity_rows(NODE_COLUMNS[node.kind], name, node, sources)
+        for interface in node_rows.parts[INTERFACES].values():
+            endpoint = f"{name}:{interface.columns['name']}"
+            interface.columns["zone"] = zones.get(endpoint, 0)
+            interface.columns["meter"] = meters.get(endpoint, -1) + 1
+        rows = with_child(rows, NODE_COLUMNS[node.kind].column, node_rows)
+        node_rows.columns["position"] = position
+    return rows
+
+
+def _with_links(rows: Part, old: Iterable[Link], new: Iterable[Link], sources: Mapping[str, str]) -> Part:
+    """Return the rows with the new links of a node in place of its old links."""
+    links = {link_name(link): link for link in new}
+    for name in set(map(link_name, old)) - links.keys():
+        rows = without_child(rows, "links", name)
+    for name, link in links.items():
+        rows = with_child(rows, "links", _entity_rows(COLUMNS["links"], name, link, sources))
+    return rows
+
+
+def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> list[Claimed]:
+    """Return the claims of a node and of its interfaces."""
+    return [
+        claim
+        for claim in claims(topology, zones)
+        if claim.entity == f"nodes/{name}" or claim.entity.startswith(f"interfaces/{name}:")
+    ]
+
+
+def _with_claims(rows: Part, old: Iterable[Claimed], new: Iterable[Claimed]) -> Part:
+    """Return the rows with the new claims of a node. Raises Conflict if another node has such a claim."""
+    home, stored = rows.columns["home"], rows.parts[CLAIMS]
+    old_claims = {(claim.host or home, claim.what) for claim in old}
+    new_claims = {(claim.host or home, claim.what): claim.entity for claim in new}
+    released = {_claim_key(stored, *claim) for claim in old_claims - new_claims.keys()}
+    changed = dict(stored)
+    for key in filter(None, released):
+        del changed[key]
+    for (host, resource), entity in new_claims.items():
+        if (host, resource) in old_claims:
+            continue
+        if taken := _claim_key(stored, host, resource):
+            user = stored[taken].columns["entity"]
+            raise Conflict(
+                f"{entity} needs the resource '{resource}', but {user} already uses that resource",
+                "declare each NIC only once",
+            )
+        number = next(number for number in count() if (resource, number) not in changed)
+        columns = {"host": host, "device": resource, "topology": rows.columns["name"], "entity": entity}
+        changed[resource, number] = Part(CLAIM, columns)
+    return replace(rows, parts={**rows.parts, CLAIMS: changed})
+
+
+def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None:
+    """Return the key of a claim. The claims of one resource name on different hosts are numbered from 0."""
+    keys = takewhile(rows.__contains__, ((resource, number) for number in count()))
+    return next((key for key in keys if rows[key].columns["host"] == host), None)
+
+
+def check_texts(part: Part) -> None:
+    """Raises InvalidTopology where a text cannot be stored: ovs' JSON has no NUL, UTF-8 no surrogates."""
+    findings = tuple(
+        (
+            f"{below.table.name} '{below.columns.get('name', '')}': the field '{column}' contains the "
+            f"character {character!r}, which the intent database cannot store; remove the character"
+        )
+        for below in part.walk()
+        for column, value in below.columns.items()
+        if value and value.__class__ is not int
+        for character in _unstorable(value)
+    )
+    if findings:
+        raise InvalidTopology(findings)
+
+
+_UNSTORABLE = re.compile("[\0\ud800-\udfff]")
+
+
+def _unstorable(value: Value) -> list[str]:
+    if isinstance(value, str):
+        return _UNSTORABLE.findall(value)
+    if isinstance(value, dict):
+        value = [*value, *value.values()]
+    return [found for text in value for found in _unstorable(text)] if isinstance(value, list) else []

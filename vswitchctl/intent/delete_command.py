@@ -1,0 +1,95 @@
+"""The transaction that deletes a topology and keeps its document in the history."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from vswitchctl.intent.concurrent_writes import refuse_outdated
+from vswitchctl.intent.confirmations import (
+    require_unconfirmed,
+    settled,
+    unconfirmed_at,
+)
+from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.history import (
+    DESTROYED_KEPT,
+    Form,
+    contents,
+    difference,
+    form_of,
+)
+from vswitchctl.intent.operations import at_revision
+from vswitchctl.intent.past import Step, added, forgotten, next_number
+from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.status_commands import await_removal
+from vswitchctl.intent.tables import APPLIED, TOPOLOGY
+from vswitchctl.intent.write_command import unconfirmed_prefix, unknown_topology
+from vswitchctl.model.views.api_requests import ACTING
+
+
+class DeleteTopologyCommand(IntentCommand):
+    """Delete a topology's row; ovsdb-server deletes what only it referred to. result: its last generation.
+
+    Its history keeps the document. Raises NotFound, Conflict.
+    """
+
+    def __init__(
+        self,
+        replica: Replica,
+        host: str,
+        name: str,
+        count: int,
+        expected_generation: int | None,
+        unconfirmed: bool = False,
+    ) -> None:
+        """count: number of the topology's entities. unconfirmed: see `IntentDatabase.write`."""
+        self._replica = replica
+        self._host = host
+        self._by = ACTING.get()
+        self._name = name
+        self.entities = count
+        self._expected = expected_generation
+        self._unconfirmed = unconfirmed
+        self._tried = False
+
+    def run_idl(self, txn: Any) -> None:
+        part, stored, past = (
+            self._replica.part(self._name),
+            self._replica.stored(self._name),
+            self._replica.past(self._name),
+        )
+        if part is None and self._tried:
+            return  # the reply to the first run was lost
+        if part is None:
+            raise unknown_topology(self._name)
+        generation = part.columns["generation"]
+        refuse_outdated(self._name, self._expected, generation)
+        waiting = unconfirmed_at(self._replica.tables, self._name, generation)
+        if self._unconfirmed:
+            require_unconfirmed(waiting, self._name)
+        self._tried = True
+        self.result = generation
+        for operation in settled(waiting, self._name):
+            txn.add_op(operation)
+        where = [["_uuid", "==", ["uuid", str(part.row)]]]
+        txn.add_op(at_revision(part))
+        txn.add_op({"op": "delete", "table": TOPOLOGY.name, "where": where})
+        txn.add_op({"op": "delete", "table": APPLIED, "where": [["topology", "==", self._name]]})
+        reports = self._replica.tables[APPLIED].rows.values()
+        hosts = {row.host for row in reports if row.topology == self._name}
+        hosts |= stored.hosts if stored is not None else set()
+        for operation in await_removal(self._replica, self._name, hosts - {self._host}, generation):
+            txn.add_op(operation)
+        form = form_of(stored.topology, stored.sources) if stored is not None else Form()
+        step = Step(
+            self._name,
+            generation if stored is not None else 0,
+            next_number(generation, past),
+            "destroy",
+            f"{unconfirmed_prefix(self._unconfirmed)}{contents(form.get('topology', {}))}",
+            self._host,
+            self._by,
+            difference(Form(), form),
+        )
+        for operation in (*added(step, past), *forgotten(self._replica.tables, DESTROYED_KEPT - 1)):
+            txn.add_op(operation)

@@ -1,0 +1,312 @@
+"""The one transaction that writes a topology, whether a whole document or a single entity changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from vswitchctl.errors import NotFound
+from vswitchctl.intent.changed_rows import can_edit_rows, edit_rows, rebuild_rows
+from vswitchctl.intent.concurrent_writes import refuse_outdated
+from vswitchctl.intent.confirmations import (
+    awaited,
+    refuse_unconfirmed,
+    require_unconfirmed,
+    settled,
+    unconfirmed_at,
+)
+from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.device_claims import Claims
+from vswitchctl.intent.history import (
+    NOUNS,
+    Form,
+    difference,
+    entity_summary,
+    form_of,
+    forms_of,
+    outline_of,
+    summary,
+    undo_of_move,
+    undo_patch,
+)
+from vswitchctl.intent.member_rows import member_addresses, unchanged_members
+from vswitchctl.intent.operations import Operation, operations
+from vswitchctl.intent.own_rows import members
+from vswitchctl.intent.past import Past, Step, added, moved, next_number
+from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.rows import (
+    Part,
+    sources_of,
+)
+from vswitchctl.intent.status_commands import await_removal
+from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
+from vswitchctl.model.topology import Topology, count_of
+from vswitchctl.model.views.api_requests import ACTING
+from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
+from vswitchctl.topology.change_set import (
+    SECTIONS,
+    ChangeSet,
+    document_change_set,
+    flat_sources,
+    source_changes,
+)
+from vswitchctl.topology.sharing import POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
+
+
+@dataclass(frozen=True)
+class DocumentWrite:
+    """A request to store a complete document. Its change set is the difference from the stored topology."""
+
+    topology: Topology
+    sources: Mapping[str, str]
+    exact: bool = False
+    """Also remove the standalone nodes that the document lacks."""
+
+
+@dataclass(frozen=True)
+class EntityWrite:
+    """A request to change some entities of an existing topology.
+
+    Both functions receive the topology as it is stored, and are called again after a concurrent write.
+    """
+
+    topology: str
+    make_change: Callable[[Stored], ChangeSet]
+    check: Callable[[Stored, ChangeSet], None] = lambda *_: None
+    """Raise an error to refuse a change that would create a new generation."""
+    reads_members: bool = True
+    """Whether the functions need `Stored.members`. If so, a change of the members repeats the write."""
+
+
+class _Change(NamedTuple):
+    """A change set, and the topology and sources that result from the change set."""
+
+    change_set: ChangeSet
+    topology: Topology
+    sources: Mapping[str, str]
+
+
+class WriteCommand(IntentCommand):
+    """Stores a change set together with its generation and its history. The result is a `Stored`.
+
+    `run_idl` runs again on the updated replica if another client has written first. `IntentDatabase.write`
+    describes the options and the errors.
+    """
+
+    def __init__(
+        self,
+        replica: Replica,
+        host: str,
+        request: DocumentWrite | EntityWrite,
+        expected_generation: int | None = None,
+        *,
+        rolled_back_to: int | None = None,
+        confirm: int | None = None,
+        unconfirmed: bool = False,
+    ) -> None:
+        self._replica = replica
+        self._host = host
+        self._user = ACTING.get()
+        self._request = request
+        self._expected = expected_generation
+        self._rolled_back_to = rolled_back_to
+        self._confirm = confirm
+        self._unconfirmed = unconfirmed
+        self._tried = False
+        self.is_document = isinstance(request, DocumentWrite)
+        if isinstance(request, DocumentWrite):
+            self._name, self.entities = request.topology.name, count_of(request.topology)
+        else:
+            self._name = request.topology
+
+    def run_idl(self, txn: Any) -> None:
+        old_rows, before = self._replica.part(self._name), self._replica.stored(self._name)
+        old_generation = old_rows.columns["generation"] if old_rows is not None else 0
+        waiting = unconfirmed_at(self._replica.tables, self._name, old_generation)
+        request = self._request
+        if isinstance(request, DocumentWrite):
+            change = self._document_change(request, before)
+        else:
+            before = self._existing(request, before)
+            change = _entity_change(request, before)
+        is_new = before is None or before.topology != change.topology
+        # If a repeated run finds its change stored, only the reply to the first run was lost.
+        if is_new or not self._tried:
+            self._check_preconditions(change.change_set, before, old_generation, waiting)
+        self._tried = True
+        if is_new and before is not None and isinstance(request, EntityWrite):
+            request.check(before, change.change_set)
+
+        past = self._replica.past(self._name)
+        generation = next_number(old_generation, past) if is_new else old_generation
+        rows, after = self._build_rows(change, old_rows, before)
+        self.result = after = replace(after, generation=generation)
+        self.revision = old_rows.columns["revision"] if old_rows is not None else 0
+        rows.columns = {**rows.columns, "generation": generation, "revision": self.revision}
+        transaction = self._confirmation_operations(waiting, old_generation, generation)
+        rows_differ = rows != old_rows
+        if rows_differ:
+            rows.columns["revision"] = self.revision = self.revision + 1
+            dropped_hosts = before.hosts - after.hosts if before is not None else frozenset[str]()
+            transaction += self._member_guards(before, after)
+            transaction += operations(rows, old_rows)
+            transaction += self._history_operations(change.change_set, before, after, past)
+            if dropped_hosts:
+                transaction += await_removal(self._replica, self._name, dropped_hosts, generation)
+        for operation in transaction:
+            txn.add_op(operation)
+        if old_rows is None:
+            self._replica.expect(rows)
+        # Rows that another release wrote may lack columns. Only a document has compared all of the rows.
+        self.row = (old_rows or rows).row if rows_differ or self.is_document else None
+
+    def _document_change(self, request: DocumentWrite, before: Stored | None) -> _Change:
+        """Add the standalone nodes and the automatic addresses to a document, and find what changes."""
+        topology, sources = request.topology, request.sources
+        if before is not None and not request.exact and (kept := standalone_nodes(topology, before.topology)):
+            topology = with_standalone_nodes(topology, before.topology)
+            sources = {**sources_at(frozenset(kept), before.sources), **sources}
+        used_addresses = member_addresses(self._replica.tables, self._name)
+        topology = with_chosen_addresses(topology, before.topology if before else None, used_addresses)
+        change_set = document_change_set(
+            before or Stored(Topology(name=self._name), 0, {}), topology, sources
+        )
+        return _Change(change_set, topology, sources)
+
+    def _existing(self, request: EntityWrite, stored: Stored | None) -> Stored:
+        """Return the stored topology, with its members if the request reads them. Raises NotFound."""
+        if stored is None:
+            raise unknown_topology(self._name)
+        if not request.reads_members:
+            return stored
+        return replace(stored, members=members(self._replica.tables).get(self._name, ()))
+
+    def _check_preconditions(
+        self, change: ChangeSet, before: Stored | None, generation: int, waiting: Unconfirmed | None
+    ) -> None:
+        """Raise Outdated, NotFound or Conflict if the request does not fit the stored generation."""
+        refuse_outdated(self._name, self._expected, generation)
+        if before is not None:
+            _refuse_missing_entities(change, before.topology)
+        if self._unconfirmed:
+            require_unconfirmed(waiting, self._name)
+        elif self._confirm is None and self._rolled_back_to is None:
+            refuse_unconfirmed(waiting)
+
+    def _build_rows(
+        self, change: _Change, old_rows: Part | None, before: Stored | None
+    ) -> tuple[Part, Stored]:
+        def read_claims() -> Claims:
+            return Claims.of(self._replica.others(self._name))
+
+        if old_rows is None or before is None or not self._can_edit(change, old_rows, before):
+            return rebuild_rows(old_rows, before, change.topology, change.sources, self._host, read_claims())
+        rows, after = edit_rows(
+            old_rows, before, change.change_set, change.topology, change.sources, read_claims
+        )
+        return rows, replace(
+            after, members=(), sources=sources_of(rows) if self.is_document else after.sources
+        )
+
+    def _can_edit(self, change: _Change, old_rows: Part, before: Stored) -> bool:
+        """Return whether it is enough to build the rows of the changed entities.
+
+        A document must also fill the columns that an older release left empty. A document with another layout
+        must get the numbers that its plan has predicted for the whole topology.
+        """
+        if self.is_document and not (
+            shares_layout(change.topology, before.topology) and self._replica.is_complete(old_rows)
+        ):
+            return False
+        return can_edit_rows(change.change_set, before.topology)
+
+    def _member_guards(self, before: Stored | None, after: Stored) -> Iterable[Operation]:
+        """Return operations that fail the transaction if a joining VM may have taken a chosen address."""
+        if isinstance(self._request, EntityWrite):
+            is_needed = self._request.reads_members
+        else:
+            is_needed = bool(changed_addresses(after.topology, before.topology if before else None))
+        return unchanged_members(self._replica.tables, self._name) if is_needed else ()
+
+    def _confirmation_operations(self, waiting: Unconfirmed | None, old: int, new: int) -> list[Operation]:
+        """Start, extend or end the wait for a confirmation. `old` and `new` are generations."""
+        if self._confirm is not None and (waiting is not None or new != old):
+            return awaited(
+                waiting, Unconfirmed(self._name, new, old, datetime.now(UTC), self._host), self._confirm
+            )
+        if waiting is not None and self._confirm is None and self.is_document:
+            return settled(waiting, self._name)
+        return []
+
+    def _history_operations(
+        self, change: ChangeSet, before: Stored | None, after: Stored, past: Past | None
+    ) -> list[Operation]:
+        """Return the operations that record how to restore the previous generation."""
+        # The order of all nodes or links is as large as the topology. If a rollback restores a node that was
+        # removed singly, the node therefore goes last.
+        ordered = SECTIONS if self.is_document else {*POLICY_SECTIONS, *change.order}
+        if before is None:
+            old, new = Form(), outline_of(after.topology)
+        else:
+            if after.sources is not before.sources:  # The rows drop the sources of unknown entities.
+                change = replace(change, sources=source_changes(after.sources, before.sources))
+            if after.generation == before.generation:
+                return _amend_history(change, before, after, past)
+            old, new = forms_of(change, before, after.topology, ordered)
+        kind: GenerationKind = "apply"
+        text = summary(old, new)
+        if self._rolled_back_to is not None:
+            kind = "rollback"
+            text = f"{unconfirmed_prefix(self._unconfirmed)}to generation {self._rolled_back_to}: {text}"
+        elif before is not None and not self.is_document:
+            kind = "policy" if change.is_policy_only else "apply"
+            text = entity_summary(change, before.topology) or text
+        previous, patch = before.generation if before is not None else 0, undo_patch(old, new, ordered)
+        return added(
+            Step(self._name, previous, after.generation, kind, text, self._host, self._user, patch), past
+        )
+
+
+def _entity_change(request: EntityWrite, before: Stored) -> _Change:
+    change_set = request.make_change(before)
+    return _Change(
+        change_set, change_set.applied(before.topology), change_set.applied_sources(before.sources)
+    )
+
+
+def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
+    """Raise NotFound if the change removes a named entity that does not exist."""
+    for section, entities in change.entities.items():
+        for name, entity in entities.items():
+            if entity is None and section != "links" and name not in getattr(topology, section):
+                raise NotFound(f"topology '{topology.name}' has no {NOUNS[section]} named '{name}'", "")
+
+
+def _amend_history(change: ChangeSet, before: Stored, after: Stored, past: Past | None) -> list[Operation]:
+    """Adapt the last patch to new sources or to a new order of names, which create no generation."""
+    previous = before.generation - 1
+    if past is None or not past.fits(before.generation) or previous not in past.rows:
+        return []
+    # An equal node is in a change set if the order of its interfaces differs.
+    if not change.order and "nodes" not in change.entities:
+        return moved(past, undo_of_move(past.back(previous), change, before))
+    old = past.form(form_of(before.topology, before.sources), previous)
+    sources = {
+        path: line for path, line in {**flat_sources(before.sources), **change.sources}.items() if line
+    }
+    return moved(past, difference(form_of(after.topology, sources), old))
+
+
+def unconfirmed_prefix(unconfirmed: bool) -> str:
+    """Return the text that marks an automatic rollback in the history."""
+    return "not confirmed in time: " if unconfirmed else ""
+
+
+def unknown_topology(name: str) -> NotFound:
+    """Return the error for a write to a topology that does not exist."""
+    return NotFound(
+        f"topology '{name}' does not exist", "to list the topologies, run: vswitchctl show topologies"
+    )

@@ -1,0 +1,207 @@
+"""The change set, which describes every write to a topology as the entities that the write changes."""
+
+from __future__ import annotations
+
+from collections import ChainMap, Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Any, Final, cast, get_args
+
+from pydantic import TypeAdapter
+
+from vswitchctl.model.document.node_change import links_at
+from vswitchctl.model.document.spellings import STORED
+from vswitchctl.model.state.intent import PolicyChange, Stored
+from vswitchctl.model.topology import EndpointNode, Link, Node, Topology, link_name
+from vswitchctl.topology.sharing import POLICY_SECTIONS, alike
+
+SECTIONS: Final = tuple(
+    name for name, key in Topology.model_fields.items() if key.default_factory is dict or name == "links"
+)
+"""The keys of a topology that contain entities."""
+
+SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*SECTIONS, "name"))
+"""The keys of a topology that have a single value, such as `description`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeSet:
+    """The difference between two versions of a topology. The size depends only on what has changed."""
+
+    entities: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """The new entities by section and name. None removes an entity."""
+
+    sources: Mapping[str, str] = field(default_factory=dict)
+    """The new 'file:line' by entity path, such as 'acls/web/3'. An empty text removes the source."""
+
+    order: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """All names of each reordered section. By default, entities keep their place and new entities go last."""
+
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    """The new values of the keys in SETTINGS."""
+
+    @property
+    def sections(self) -> set[str]:
+        """Return the sections whose entities or order change."""
+        return {*self.entities, *self.order}
+
+    @property
+    def is_policy_only(self) -> bool:
+        """Return whether only ACLs, groups and their sources change."""
+        keys = {*self.sections, *self.settings, *(entity.partition("/")[0] for entity in self.sources)}
+        return keys.issubset(POLICY_SECTIONS)
+
+    def written(self, section: str) -> tuple[Any, ...]:
+        """Return the entities that the change adds to a section or replaces in that section."""
+        return tuple(entity for entity in self.entities.get(section, {}).values() if entity is not None)
+
+    def applied(self, topology: Topology) -> Topology:
+        """Return the changed topology. All unchanged sections and entities remain the same objects."""
+        update = dict(self.settings)
+        for section in self.sections:
+            entities = dict(named_entities(topology, section))
+            for name, entity in self.entities.get(section, {}).items():
+                if entity is None:
+                    entities.pop(name, None)
+                else:
+                    entities[name] = entity
+            if section in self.order:
+                entities = {name: entities[name] for name in self.order[section]}
+            update[section] = tuple(entities.values()) if section == "links" else entities
+        return topology.model_copy(update=update)
+
+    def applied_sources(self, sources: Mapping[str, str]) -> Mapping[str, str]:
+        """Return a view of the changed sources, in which a removed source is an empty text."""
+        return ChainMap(dict(self.sources), cast("dict[str, str]", sources))
+
+    def to_data(self) -> dict[str, Any]:
+        """Return the change set as JSON data."""
+
+        def dump(values: Mapping[str, Any]) -> dict[str, Any]:
+            return {
+                key: _adapter(key).dump_python(value, mode="json", exclude_defaults=True)
+                for key, value in values.items()
+            }
+
+        return {
+            "entities": dump(self.entities),
+            "sources": dict(self.sources),
+            "order": {section: list(names) for section, names in self.order.items()},
+            "settings": dump(self.settings),
+        }
+
+    @classmethod
+    def from_data(cls, data: Mapping[str, Any]) -> ChangeSet:
+        """Read the result of `to_data`. This does not check that the change gives a valid topology."""
+
+        def load(values: Mapping[str, Any]) -> dict[str, Any]:
+            return {
+                key: _adapter(key).validate_python(value, context=STORED) for key, value in values.items()
+            }
+
+        order = {section: tuple(names) for section, names in data["order"].items()}
+        return cls(load(data["entities"]), dict(data["sources"]), order, load(data["settings"]))
+
+
+@cache
+def _adapter(key: str) -> TypeAdapter[Any]:
+    """Return the converter for the value that a change set has for one key of the topology."""
+    annotation: Any = Topology.model_fields[key].annotation
+    if key in SETTINGS:
+        return TypeAdapter(annotation)
+    entity: Any = Link if key == "links" else get_args(annotation)[1]
+    return TypeAdapter(dict[str, entity | None])
+
+
+def named_entities(topology: Topology, section: str) -> Mapping[str, Any]:
+    """Return the entities of a section by name.
+
+    The name of a link ends with a number that tells parallel links apart, as in 'br-a--br-b 0'.
+    """
+    if section != "links":
+        return cast("Mapping[str, Any]", getattr(topology, section))
+    links, parallel = dict[str, Link](), Counter[str]()
+    for link in topology.links:
+        name = _first_link_name(link)
+        if name in links:
+            parallel[name] += 1
+            name = f"{link_name(link)} {parallel[name]}"
+        links[name] = link
+    return links
+
+
+def _first_link_name(link: Link) -> str:
+    return f"{link_name(link)} 0"
+
+
+def document_change_set(stored: Stored, topology: Topology, sources: Mapping[str, str]) -> ChangeSet:
+    """Return the change set that turns the stored topology into a complete document."""
+    before, entities, order = stored.declared, {}, {}
+    for section in SECTIONS:
+        if getattr(topology, section) is getattr(before, section):
+            continue
+        old, new = named_entities(before, section), named_entities(topology, section)
+        changed = {name: entity for name, entity in new.items() if not alike(entity, old.get(name))}
+        changed |= {name: None for name in old if name not in new}
+        if changed:
+            entities[section] = changed
+        if list(new) != [name for name in {**old, **new} if name in new]:
+            order[section] = tuple(new)
+    settings = {
+        key: getattr(topology, key) for key in SETTINGS if getattr(topology, key) != getattr(before, key)
+    }
+    return ChangeSet(entities, source_changes(sources, stored.sources), order, settings)
+
+
+def policy_change_set(topology: Topology, policy: PolicyChange) -> ChangeSet:
+    """Return the change set that adds, replaces or removes one ACL or group."""
+    versions = getattr(topology, policy.section).get(policy.name), policy.value
+    rule_count = max(len(rules) if isinstance(rules, tuple) else 0 for rules in versions)
+    sources = {policy.entity: ""} | {f"{policy.entity}/{index + 1}": "" for index in range(rule_count)}
+    if policy.value is not None:
+        sources |= policy.sources
+    return ChangeSet({policy.section: {policy.name: policy.value}}, sources)
+
+
+def node_change_set(
+    topology: Topology, name: str, node: Node | None, links: tuple[Link, ...] = (), source: str = ""
+) -> ChangeSet:
+    """Return the change set that adds, replaces or removes one namespace or VM with all of its links."""
+    old_links = links_at(topology, name)
+    changed_links: dict[str, Link | None] = dict.fromkeys(map(_first_link_name, old_links))
+    changed_links.update((_first_link_name(link), link) for link in links)
+    sources = dict.fromkeys(_entity_paths(name, topology.nodes.get(name), old_links), "")
+    sources |= dict.fromkeys(_entity_paths(name, node, links), source)
+    return ChangeSet({"nodes": {name: node}, "links": changed_links}, sources)
+
+
+def _entity_paths(name: str, node: Node | None, links: Iterable[Link]) -> tuple[str, ...]:
+    """Return the paths of a node, of its interfaces and of its links."""
+    if not isinstance(node, EndpointNode):
+        return ()
+    return (
+        f"nodes/{name}",
+        *(f"interfaces/{name}:{interface}" for interface in node.interfaces),
+        *(f"links/{link_name(link)}" for link in links),
+    )
+
+
+def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, str]:
+    """Return the new source of each entity whose source differs. A removed source is an empty text."""
+    if isinstance(new, ChainMap) and isinstance(old, ChainMap) and len(new.maps) == len(old.maps):
+        # Stored sources have one map for each table, and the maps of unchanged tables are the same objects.
+        pairs = [pair for pair in zip(new.maps, old.maps, strict=True) if pair[0] is not pair[1]]
+        new, old = ChainMap(*(pair[0] for pair in pairs)), ChainMap(*(pair[1] for pair in pairs))
+    new, old = flat_sources(new), flat_sources(old)
+    return {entity: new.get(entity, "") for entity, _ in new.items() ^ old.items()}
+
+
+def flat_sources(sources: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the sources as one dictionary, because each lookup in a ChainMap searches all of its maps."""
+    if not isinstance(sources, ChainMap):
+        return sources
+    flat: dict[str, str] = {}
+    for layer in reversed(sources.maps):
+        flat.update(layer)
+    return flat
