@@ -15,9 +15,10 @@ import pytest
 
 from tests.support.switch.instances import run, unique
 from tests.support.switch.netlink_host import NAMES, PATIENCE, Host
-from vswitchctl.drivers.netlink import kernel, message
+from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.requests import GROUPS
+from vswitchctl.drivers.netns import open_namespace
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import VethEnd, VethSpec
 
@@ -204,7 +205,7 @@ def half_made(host: Host, name: str) -> Iterator[Channel]:
     """A pair and a bridge as a kill leaves them, before any of them is marked."""
     with host.inside(host.host.name):
         channel = Channel(0)
-    descriptor = kernel.open_namespace(name)
+    descriptor = open_namespace(name)
     try:
         peer = message.VethPeer("eth0", 1500, "02:00:00:00:00:01", descriptor)
         requests = [message.new_veth("web", 1500, None, peer), message.new_bridge("lan0", 1500)]

@@ -2,41 +2,82 @@
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
-from concurrent.futures import ThreadPoolExecutor
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
 from pathlib import Path
+from typing import TypeVar
 
+from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
 
 NETNS_DIR = Path("/run/netns")
 """Where named network namespaces are: ip-netns(8)."""
 
-_CLONE_NEWNET = 0x40000000  # linux/sched.h
-_LIBC = ctypes.CDLL(None, use_errno=True)
+Result = TypeVar("Result")
+
+
+def open_namespace(name: str) -> int:
+    """Return a new descriptor of a named network namespace. Raises OSError."""
+    return os.open(NETNS_DIR / name, os.O_RDONLY | os.O_CLOEXEC)
+
+
+def run_in_thread(action: Callable[[], Result]) -> Result:
+    """Call the action in a new thread, and return its result or raise its error.
+
+    The thread starts in the caller's network namespace. The action may enter another namespace, because the
+    thread is never reused.
+    """
+    outcome = Future[Result]()
+
+    def run() -> None:
+        try:
+            outcome.set_result(action())
+        except BaseException as error:  # noqa: BLE001 - The calling thread raises the error again.
+            outcome.set_exception(error)
+
+    thread = threading.Thread(target=run, name="namespaces")
+    thread.start()
+    thread.join()
+    return outcome.result()
+
+
+def run_in_namespace(namespace: str, action: Callable[[], Result]) -> Result:
+    """Call the action in a new thread that has entered a named network namespace. Raises OSError."""
+    descriptor = open_namespace(namespace)
+
+    def run() -> Result:
+        setns(descriptor)
+        return action()
+
+    try:
+        return run_in_thread(run)
+    finally:
+        os.close(descriptor)
 
 
 def enter(namespace: str) -> None:
-    """Move this thread into a named network namespace: setns(2), which Python has only from 3.12 on.
+    """Move this thread into a named network namespace.
 
-    Raises UserError where it does not exist, or the caller is not root.
+    Raises UserError if the namespace does not exist, or if the caller is not root.
     """
     try:
-        handle = os.open(NETNS_DIR / namespace, os.O_RDONLY | os.O_CLOEXEC)
+        handle = open_namespace(namespace)
     except FileNotFoundError:
         raise UserError(
             f"the namespace '{namespace}' is not on this host",
             "check the state of the topology that declares the namespace: vswitchctl show topologies",
         ) from None
     try:
-        if _LIBC.setns(handle, _CLONE_NEWNET) != 0:
-            code = ctypes.get_errno()
-            if code == errno.EPERM:
-                raise UserError(
-                    f"only root may enter the namespace '{namespace}'", "run the command with sudo"
-                )
-            raise OSError(code, os.strerror(code), namespace)
+        setns(handle)
+    except OSError as error:
+        if error.errno == errno.EPERM:
+            raise UserError(
+                f"only root may enter the namespace '{namespace}'", "run the command with sudo"
+            ) from None
+        raise OSError(error.errno, os.strerror(error.errno or 0), namespace) from None
     finally:
         os.close(handle)
 
@@ -50,8 +91,7 @@ def runs_in(pid: int, namespace: str) -> bool:
     namespace that has ended. A reused number cannot cause a false match, because a namespace continues to
     exist while the process runs in it.
     """
-    with ThreadPoolExecutor(1) as thread:  # The thread stays in the namespace, so it must not be reused.
-        return thread.submit(_enter_and_compare, pid, namespace).result()
+    return run_in_thread(lambda: _enter_and_compare(pid, namespace))
 
 
 def _enter_and_compare(pid: int, namespace: str) -> bool:

@@ -15,7 +15,13 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.lab.namespaces import keep_mounts_private, mount, unshare
+from vswitchctl.drivers.syscalls import (
+    HOST_NAMESPACES,
+    MS_PRIVATE,
+    MS_REC,
+    mount,
+    unshare,
+)
 
 LOCK: Final = "running"
 """The lock file in DIRECTORY, held by process 1: F_GETLK (fcntl(2)) gives the holder's process id, and a lock
@@ -30,7 +36,7 @@ OWN: Final = ("var/lib/vswitchctl", "etc/vswitchctl")
 
 def main() -> None:
     directory = Path(sys.argv[1])
-    unshare()
+    unshare(HOST_NAMESPACES)
     if os.fork():
         os._exit(0)
     _lock(directory / LOCK)
@@ -60,7 +66,7 @@ def _lock(path: Path) -> None:
 
 
 def _set_up(directory: Path) -> None:
-    keep_mounts_private()
+    mount("none", "/", flags=MS_REC | MS_PRIVATE)  # Later mounts stay in this mount namespace.
     for name in OWN:
         own = directory / name
         own.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -20,9 +20,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.processes.pidfile import read_pid, wait_exit
+from vswitchctl.drivers.syscalls import (
+    HOST_NAMESPACES,
+    setns,
+)
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.lab.boot import COPIED, LOCK
-from vswitchctl.lab.namespaces import join
 from vswitchctl.time_scale import scaled
 
 KILL_SECONDS: Final = scaled(30.0)
@@ -187,7 +190,7 @@ class Machine:
         Raises NotFound where it is off.
         """
         with self.process() as first:
-            join(first.pidfd)
+            setns(first.pidfd, HOST_NAMESPACES)
 
     def run(
         self, arguments: Sequence[str], environment: Mapping[str, str], report: Callable[[str], None]

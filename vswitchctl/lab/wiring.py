@@ -25,10 +25,10 @@ from pyroute2.nftables.expressions import genex, verdict
 from pyroute2.nftables.main import NFTables
 
 from vswitchctl.drivers.netlink import kernel
-from vswitchctl.drivers.netlink.channel import in_thread
+from vswitchctl.drivers.netns import run_in_thread
+from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
-from vswitchctl.lab.namespaces import CLONE_NEWNET, join
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import FaultKind, LabFault
 
@@ -55,15 +55,13 @@ T = TypeVar("T")
 
 def within(machine: Machine, work: Callable[[], T]) -> T:
     """Run something in the network of a machine. Raises NotFound where it is off."""
-    results: list[T] = []
     with machine.process() as first:
 
-        def inside() -> None:
-            join(first.pidfd, CLONE_NEWNET)
-            results.append(work())
+        def inside() -> T:
+            setns(first.pidfd)
+            return work()
 
-        in_thread(inside)
-    return results[0]
+        return run_in_thread(inside)
 
 
 @contextmanager

@@ -19,7 +19,10 @@ from pathlib import Path
 from typing import IO, Any
 
 from vswitchctl.cli.commands import FILES
-from vswitchctl.lab.namespaces import CLONE_NEWNET, join
+from vswitchctl.drivers.syscalls import (
+    HOST_NAMESPACES,
+    setns,
+)
 
 IMPORTED = [
     *(f"vswitchctl.cli.{file}" for file in dict.fromkeys(FILES.values())),
@@ -109,10 +112,10 @@ def _enter(place: int | Path) -> None:
     """Go on there."""
     if isinstance(place, Path):
         with place.open() as namespace:
-            join(namespace.fileno(), CLONE_NEWNET)
+            setns(namespace.fileno())
         return
     handle = os.pidfd_open(place)
-    join(handle)
+    setns(handle, HOST_NAMESPACES)
     os.close(handle)
     child = os.fork()  # a process cannot change its own PID namespace: setns(2)
     if child:

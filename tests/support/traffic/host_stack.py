@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
 from tests.support.traffic import frames
-from vswitchctl.drivers.netlink.kernel import setns
+from vswitchctl.drivers.syscalls import setns
 
 ETHERTYPES = {0x0800: "IPv4", 0x0806: "ARP", 0x86DD: "IPv6"}
 

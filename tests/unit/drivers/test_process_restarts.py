@@ -6,8 +6,8 @@ from pathlib import Path
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
+from vswitchctl.drivers.processes.restart_backoff import MAX_BACKOFF, backoff
 from vswitchctl.drivers.processes.restart_log import KEPT, RestartLog
-from vswitchctl.drivers.processes.supervisor import MAX_BACKOFF, backoff
 from vswitchctl.model.state.restarts import LATELY_SECONDS, Restart, restart_problems
 from vswitchctl.reconcile.passes import Pass, PassChanges
 

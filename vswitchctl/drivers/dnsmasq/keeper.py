@@ -12,29 +12,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import resource
 import signal
 import sys
 from functools import partial
 from logging.handlers import SysLogHandler
 from pathlib import Path
-from typing import Final
 from weakref import WeakValueDictionary
 
 from vswitchctl.drivers.dnsmasq.dns_queries import QueryLimit
 from vswitchctl.drivers.dnsmasq.dns_relay import Relay
 from vswitchctl.drivers.dnsmasq.instance import LOG_COMMAND, Instance, held, instances, process_name
 from vswitchctl.drivers.dnsmasq.protection import Guard
+from vswitchctl.drivers.netlink.kernel import raise_file_limit
 from vswitchctl.drivers.netns import NETNS_DIR
+from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.time_scale import scaled
-
-MAX_BACKOFF: Final = 30.0
-"""Maximum number of seconds between two starts of an instance that keeps ending."""
-
-STEADY_SECONDS: Final = scaled(60.0)
-"""An instance that ran this long is started again at once."""
 
 
 class Keeper:
@@ -84,7 +77,7 @@ class Keeper:
         if pid is None:
             attempts, since = self._attempts.get(name, (0, 0.0))
             attempts = 0 if loop.time() - since > STEADY_SECONDS else attempts
-            wait = min(2.0 ** (attempts - 1), MAX_BACKOFF) if attempts else 0.0
+            wait = backoff(attempts)
             if loop.time() - since < wait:
                 loop.call_later(wait - (loop.time() - since), self._changed.set)
                 return
@@ -160,8 +153,7 @@ def _prepare_process() -> None:
         format="vswitchctl-dhcp: %(message)s", handlers=[SysLogHandler("/dev/log", SysLogHandler.LOG_DAEMON)]
     )
     # Each pending query has a socket. A few busy networks must not use up the sockets of all networks.
-    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    raise_file_limit()
 
 
 if __name__ == "__main__":

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Final, TypeVar
 
-from vswitchctl.drivers.netlink.channel import Channel, within
-from vswitchctl.drivers.netns import NETNS_DIR
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
 from vswitchctl.errors import VswitchctlError
 
 DEVICE: Final = "eth0"
@@ -20,14 +20,12 @@ def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Resu
     """Call the action with a netlink channel, in a thread that has entered the namespace. Raises OSError."""
     if not (NETNS_DIR / namespace).exists():
         raise OSError(f"the namespace '{namespace}' is not on this host")
-    results: list[Result] = []
 
-    def call() -> None:
+    def call() -> Result:
         try:
             with closing(Channel(0)) as channel:
-                results.append(action(channel))
+                return action(channel)
         except VswitchctlError as error:
             raise OSError(str(error)) from error
 
-    within(namespace, call)
-    return results[0]
+    return run_in_namespace(namespace, call)

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import errno
-import os
 import socket
-import threading
 from collections.abc import Callable, Sequence
 from struct import pack_into
 
@@ -14,6 +12,7 @@ from pyroute2.netlink import NLM_F_DUMP_INTR, rtnl
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.message import NLMSG_DONE, NLMSG_ERROR, dump
 from vswitchctl.drivers.netlink.parse import messages, parse_error
+from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.time_scale import scaled
 
@@ -44,37 +43,6 @@ def _socket(groups: int, protocol: int) -> socket.socket:
     return sock
 
 
-def in_thread(work: Callable[[], None]) -> None:
-    """Run `work` in a thread that may change its namespace, as it ends afterwards. Raises what it raised."""
-    raised: list[BaseException] = []
-
-    def guarded() -> None:
-        try:
-            work()
-        except BaseException as error:  # noqa: BLE001 - handed on to the caller below
-            raised.append(error)
-
-    thread = threading.Thread(target=guarded, name="namespaces")
-    thread.start()
-    thread.join()
-    if raised:
-        raise raised[0]
-
-
-def within(namespace: str, do: Callable[[], None]) -> None:
-    """Run something in a named namespace, in a thread of its own. Raises OSError."""
-    descriptor = kernel.open_namespace(namespace)
-    try:
-
-        def inside() -> None:
-            kernel.setns(descriptor)
-            do()
-
-        in_thread(inside)
-    finally:
-        os.close(descriptor)
-
-
 class Channel:
     """Requests and events of the calling thread's network namespace. Not thread-safe.
 
@@ -96,8 +64,8 @@ class Channel:
 
     @classmethod
     def inside(cls, descriptor: int) -> Channel:
-        """A channel to the namespace of a descriptor; call this in `in_thread`. Raises OSError."""
-        kernel.setns(descriptor)
+        """A channel to the namespace of a descriptor; call this in `run_in_thread`. Raises OSError."""
+        setns(descriptor)
         return cls(EVENTS)
 
     def subscribe(self) -> None:

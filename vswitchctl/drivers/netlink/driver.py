@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Sequence
 from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink import kernel
-from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel, in_thread
+from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
@@ -29,6 +29,7 @@ from vswitchctl.drivers.netlink.reader import Assembler, read_contents, read_tap
 from vswitchctl.drivers.netlink.remover import Remover
 from vswitchctl.drivers.netlink.uses import device_uses
 from vswitchctl.drivers.netlink.writer import Writer
+from vswitchctl.drivers.netns import NETNS_DIR, open_namespace, run_in_thread
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.host_device import DeviceUse
@@ -84,7 +85,7 @@ class NetlinkDriver:
         self._closing = False
         kernel.raise_file_limit()
         kernel.prepare_netns_dir()
-        self._directory = kernel.Inotify(kernel.NETNS_DIR)
+        self._directory = kernel.Inotify(NETNS_DIR)
         self._wake_read, self._wake_write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         self._mounts, self._mounts_read = Mounts(), Mounts()
         self._watch.add(self._directory, DIRECTORY)
@@ -406,7 +407,7 @@ class NetlinkDriver:
             if identity is not None and name not in channels and name not in self._foreign
         }
         if new:
-            in_thread(lambda: self._open(new))
+            run_in_thread(lambda: self._open(new))
         return set(new)
 
     def _open(self, new: dict[str, tuple[int, int]]) -> None:
@@ -427,7 +428,7 @@ class NetlinkDriver:
 
     def _enter(self, name: str) -> Channel | None:
         """A channel to a namespace, None where it has no id in the driver's own. Raises OSError."""
-        descriptor = kernel.open_namespace(name)
+        descriptor = open_namespace(name)
         try:
             nsid = parse_nsid(self._host.channels[ROOT].ask(get_nsid(descriptor)))
             if nsid is None:

@@ -1,4 +1,4 @@
-"""System calls that Python 3.11 lacks: network namespaces, mounts, inotify, ethtool. Each raises OSError."""
+"""Manages named namespaces, inotify watches, ethtool settings and TUN devices. Functions raise OSError."""
 
 from __future__ import annotations
 
@@ -13,15 +13,21 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
-NETNS_DIR = Path("/run/netns")
-"""Where ip-netns(8) keeps named namespaces."""
+from vswitchctl.drivers.netns import NETNS_DIR
+from vswitchctl.drivers.syscalls import (
+    LIBC,
+    MS_BIND,
+    MS_REC,
+    MS_SHARED,
+    check_result,
+    mount,
+)
 
 MARK_SIZE = 512
 """Characters read of a file that may hold a mark: an ifalias has at most 255 (IFALIASZ)."""
 
-CLONE_NEWNET = 0x40000000
-MS_BIND, MS_REC, MS_SHARED, MNT_DETACH = 4096, 16384, 1 << 20, 2
-"""sched.h, mount(2), umount2(2)."""
+MNT_DETACH = 2
+"""umount2(2)."""
 
 IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE = 0x40, 0x80, 0x100, 0x200
 IN_NONBLOCK, IN_CLOEXEC = os.O_NONBLOCK, os.O_CLOEXEC
@@ -41,29 +47,6 @@ FORWARDING = (
 )
 """They show the network namespace of the thread that opens them."""
 
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def _check(result: int, what: str) -> int:
-    if result < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
-    return result
-
-
-def setns(descriptor: int) -> None:
-    """Move the calling thread into a network namespace."""
-    _check(_libc.setns(descriptor, CLONE_NEWNET), "setns")
-
-
-def unshare() -> None:
-    """Move the calling thread into a new network namespace."""
-    _check(_libc.unshare(CLONE_NEWNET), "unshare")
-
-
-def _mount(source: str, target: str, flags: int) -> None:
-    _check(_libc.mount(source.encode(), target.encode(), b"none", flags, None), f"mount {target}")
-
 
 def prepare_netns_dir() -> None:
     """Make NETNS_DIR a shared mount, as ip-netns(8) does: an unmount must reach every mount namespace."""
@@ -75,12 +58,12 @@ def prepare_netns_dir() -> None:
         # ip-netns takes the same lock: in a directory mounted twice, a lower mount would outlive its name.
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
-            _mount("", str(NETNS_DIR), MS_SHARED | MS_REC)
+            mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
-            _mount(str(NETNS_DIR), str(NETNS_DIR), MS_BIND | MS_REC)
-            _mount("", str(NETNS_DIR), MS_SHARED | MS_REC)
+            mount(str(NETNS_DIR), str(NETNS_DIR), flags=MS_BIND | MS_REC)
+            mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
     finally:
         os.close(lock)
 
@@ -94,10 +77,6 @@ def raise_file_limit() -> None:
 def own_namespace() -> int:
     """The inode number of the calling thread's network namespace."""
     return Path("/proc/thread-self/ns/net").stat().st_ino
-
-
-def open_namespace(name: str) -> int:
-    return os.open(NETNS_DIR / name, os.O_RDONLY | os.O_CLOEXEC)
 
 
 def named_namespaces() -> dict[str, tuple[int, int] | None]:
@@ -146,7 +125,7 @@ def name_namespace(name: str, mark: str) -> None:
         # A file without a namespace is left over from a crash, and is reused.
         path.write_text(mark)
     try:
-        _mount("/proc/thread-self/ns/net", str(path), MS_BIND)
+        mount("/proc/thread-self/ns/net", str(path), flags=MS_BIND)
     except OSError:
         path.unlink(missing_ok=True)
         raise
@@ -187,7 +166,7 @@ def drop_namespace(name: str) -> None:
     """Unmount and unlink a namespace's name; the kernel destroys the namespace once it is unused."""
     path = NETNS_DIR / name
     try:
-        _check(_libc.umount2(str(path).encode(), MNT_DETACH), f"umount {path}")
+        check_result(LIBC.umount2(str(path).encode(), MNT_DETACH), f"umount {path}")
     except OSError as error:
         if error.errno != errno.EINVAL:  # not a mount point: a file left over from a crash
             raise
@@ -198,10 +177,10 @@ class Inotify:
     """Events of files that are created or deleted in a directory: inotify(7)."""
 
     def __init__(self, directory: Path) -> None:
-        self._descriptor = _check(_libc.inotify_init1(IN_NONBLOCK | IN_CLOEXEC), "inotify_init1")
+        self._descriptor = check_result(LIBC.inotify_init1(IN_NONBLOCK | IN_CLOEXEC), "inotify_init1")
         mask = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO
         watch = os.fsencode(directory)
-        _check(_libc.inotify_add_watch(self._descriptor, watch, mask), f"inotify_add_watch {directory}")
+        check_result(LIBC.inotify_add_watch(self._descriptor, watch, mask), f"inotify_add_watch {directory}")
 
     def fileno(self) -> int:
         return self._descriptor

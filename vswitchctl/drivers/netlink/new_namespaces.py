@@ -10,7 +10,7 @@ import os
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from vswitchctl.drivers.netlink import kernel
+from vswitchctl.drivers.syscalls import unshare
 
 AHEAD = 16
 """Maximum number of namespaces that wait."""
@@ -40,5 +40,5 @@ class NewNamespaces:
 
 
 def _create() -> int:
-    kernel.unshare()
+    unshare()
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)

@@ -11,7 +11,7 @@ from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
-from vswitchctl.drivers.netlink.channel import Channel, within
+from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, get_link
 from vswitchctl.drivers.netlink.parse import (
@@ -23,6 +23,7 @@ from vswitchctl.drivers.netlink.parse import (
     parse_link,
     parse_route,
 )
+from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.resources import (
@@ -108,12 +109,10 @@ def _tx_checksum(channel: Channel, link: Link) -> bool:
 
 
 def _forwards(namespace: str) -> bool:
-    found: list[bool] = []
     try:
-        within(namespace, lambda: found.append(kernel.forwards()))
+        return run_in_namespace(namespace, kernel.forwards)
     except OSError:  # gone since it was listed, for which there is an event
         return False
-    return found[0]
 
 
 @dataclass(frozen=True, slots=True)

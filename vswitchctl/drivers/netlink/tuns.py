@@ -11,8 +11,8 @@ from functools import partial
 
 from vswitchctl.drivers.netlink import kernel, message
 from vswitchctl.drivers.netlink.addresses import set_addresses
-from vswitchctl.drivers.netlink.channel import within
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
+from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import TunSpec
 
@@ -36,7 +36,7 @@ def make(work: Work, changes: Sequence[Change]) -> None:
             )
             continue
         try:
-            within(namespace, partial(_make, spec, change.observed))
+            run_in_namespace(namespace, partial(_make, spec, change.observed))
             index = work.host.channels[namespace].index(spec.name)
         except OSError as error:
             work.fail(change, refused(change, error))

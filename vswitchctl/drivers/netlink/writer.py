@@ -16,7 +16,7 @@ from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plugging, tuns, underlays
 from vswitchctl.drivers.netlink.addresses import set_addresses
-from vswitchctl.drivers.netlink.channel import Channel, in_thread
+from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
@@ -24,6 +24,8 @@ from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
 from vswitchctl.drivers.netlink.placement import Placement, place, taken
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
+from vswitchctl.drivers.netns import open_namespace, run_in_thread
+from vswitchctl.drivers.syscalls import setns
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.host_protection import HostFilter
 from vswitchctl.model.state.resources import (
@@ -85,7 +87,7 @@ class Writer(Work):
             else:
                 new.append(change)
         if new:
-            in_thread(lambda: self._make_namespaces(new))
+            run_in_thread(lambda: self._make_namespaces(new))
         for change in self.good(changes):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
 
@@ -109,7 +111,7 @@ class Writer(Work):
         """
         with ExitStack() as opened, ExitStack() as unfinished:
             opened.callback(os.close, descriptor)
-            kernel.setns(descriptor)
+            setns(descriptor)
             channel = unfinished.enter_context(closing(Channel(0)))
             (error,) = channel.run([_loopback(spec)])
             if error is not None:
@@ -366,7 +368,7 @@ def _descriptor(home: VethEnd, end: VethEnd, opened: dict[str, int]) -> int | No
     if end.namespace == home.namespace:
         return None
     if end.namespace not in opened:
-        opened[end.namespace] = kernel.open_namespace(end.namespace)
+        opened[end.namespace] = open_namespace(end.namespace)
     return opened[end.namespace]
 
 

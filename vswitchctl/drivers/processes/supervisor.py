@@ -14,20 +14,14 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon
+from vswitchctl.drivers.processes.restart_backoff import STEADY_SECONDS, backoff
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
-
-STEADY_SECONDS: Final = scaled(60.0)
-"""A server that ran at least this long is restarted without back-off."""
-
-MAX_BACKOFF: Final = 30.0
-"""Maximum number of seconds between two attempts."""
 
 
 class Servers(NamedTuple):
@@ -120,8 +114,3 @@ class Supervisor:
             poll.register(descriptor, select.POLLIN)
         ready = poll.poll(None if seconds is None else seconds * 1000)
         return self._closed in {descriptor for descriptor, _ in ready}
-
-
-def backoff(attempts: int) -> float:
-    """Seconds before the next start, by the number of failed attempts: none, 1, 2, 4, ..."""
-    return 0.0 if attempts == 0 else min(2.0 ** min(attempts - 1, 10), MAX_BACKOFF)

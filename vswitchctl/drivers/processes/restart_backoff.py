@@ -1,0 +1,18 @@
+"""Calculates how long the supervisor and the dnsmasq keeper wait before they restart a process."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from vswitchctl.time_scale import scaled
+
+STEADY_SECONDS: Final = scaled(60.0)
+"""A process that ran at least this long is restarted without a delay."""
+
+MAX_BACKOFF: Final = 30.0
+"""The maximum number of seconds between two attempts."""
+
+
+def backoff(attempts: int) -> float:
+    """Return the seconds to wait after this number of failed attempts: 0, 1, 2, 4 and so on."""
+    return 0.0 if attempts == 0 else min(2.0 ** min(attempts - 1, 10), MAX_BACKOFF)
