@@ -52,8 +52,11 @@ def _port(value: Any) -> int | str:
 
 
 def _protocol(value: Any) -> int | str:
-    protocol = whole(value)
-    protocol = protocol.strip().lower() if isinstance(protocol, str) else NUMBERED.get(protocol, protocol)
+    protocol: int | str = whole(value)
+    if isinstance(protocol, str):
+        protocol = protocol.strip().lower()
+    elif isinstance(protocol, int):
+        protocol = NUMBERED.get(protocol, protocol)
     if protocol in PROTOCOLS or (type(protocol) is int and protocol in range(256)):
         return protocol
     raise ValueError(f"not a protocol; write {_or(PROTOCOLS)}, or a number from 0 to 255")
