@@ -1,0 +1,51 @@
+"""Check that an older release supports the keys of the stored topologies. See docs/design/package.md.
+
+Usage: python -m vswitchctl.cli.downgrade_check VERSION
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import closing
+from typing import Final
+
+from pydantic import ValidationError
+
+from vswitchctl import config_file
+from vswitchctl.cli.common.output import error_line, warning_line
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.document.used_keys import required_releases
+from vswitchctl.settings import Settings
+
+EXIT_REFUSED: Final = 3
+"""`prerm` stops only for this exit code, so that a broken installation can still be downgraded."""
+
+
+def main(version: str) -> int:
+    """Print the stored keys that the version does not support, and return the exit code."""
+    try:
+        config_file.load(os.environ)
+        settings = Settings()
+        database = IntentDatabase(settings.intent_remote, host=settings.host, pki_dir=settings.pki_dir)
+        with closing(database):
+            topologies = database.read()
+    except (VswitchctlError, ValidationError, OSError) as error:
+        warning_line(f"cannot check whether vswitchctl {version} supports the stored topologies: {error}")
+        return 0
+    exit_code = 0
+    for name, stored in topologies.items():
+        for release, keys in required_releases(stored.declared).items():
+            if parse_version(release.version) > parse_version(version):
+                error_line(
+                    f"topology '{name}' needs vswitchctl {release.version} or later because of these keys: "
+                    f"{', '.join(sorted(keys))}; remove the keys before you downgrade to {version}"
+                )
+                exit_code = EXIT_REFUSED
+    return exit_code
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))
