@@ -11,6 +11,8 @@ from command_page import command_page
 from key_page import key_page
 from settings_page import settings_page
 
+from vswitchctl.topology.schema import json_schema_text
+
 CHECKOUT = Path(__file__).parents[2]
 
 PAGES = {
@@ -23,6 +25,7 @@ PAGES = {
 def main() -> None:
     for path, generate in PAGES.items():
         (CHECKOUT / path).write_text(generate(), encoding="utf-8")
+    (CHECKOUT / "docs/topology.schema.json").write_text(json_schema_text(), encoding="utf-8")
 
 
 if __name__ == "__main__":

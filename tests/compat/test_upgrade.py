@@ -17,15 +17,22 @@ from vswitchctl.errors import UserError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.settings import Settings
 
-STORED = Path(__file__).parent / "2fbbe77" / "state" / "intent.db"
+STORED = [
+    Path(__file__).parent / release / "state" / "intent.db"
+    for release in ("2fbbe77", "3ee3fcb", "b50a801", "a81ca25")
+]
+"""Databases with the schemas 1.19.0 to 1.22.0."""
 
 
-def test_an_upgrade_converts_the_served_database_and_a_way_back_is_refused(tmp_path: Path) -> None:
+@pytest.mark.parametrize("stored", STORED, ids=lambda path: path.parts[-3])
+def test_an_upgrade_converts_the_served_database_and_a_way_back_is_refused(
+    tmp_path: Path, stored: Path
+) -> None:
     settings = Settings(
         run_dir=tmp_path / "r", state_dir=tmp_path / "s", system_ovs_rundir=tmp_path / "none", host="vm"
     )
     settings.make_directories()
-    shutil.copyfile(STORED, settings.state_dir / "intent.db")
+    shutil.copyfile(stored, settings.state_dir / "intent.db")
     server, embedded = IntentServer(settings), Embedded(settings)
     now = json.loads(schema_file().read_text())
     try:

@@ -6,12 +6,15 @@ Run this file as a program to write the expectations anew; read the difference b
 from __future__ import annotations
 
 import os
+import re
 import sys
 from pathlib import Path
 
 import pytest
 
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.intent.extra_keys import keys_without_column
+from vswitchctl.intent.tables import INTERFACE
 from vswitchctl.topology import Document, load
 
 DOCUMENTS = Path(__file__).parent / "topology_errors"
@@ -22,6 +25,19 @@ def bad_documents() -> list[str]:
     return sorted(path.name for path in DOCUMENTS.iterdir() if path.suffix != ".expected")
 
 
+def without_added_keys(finding: str) -> str:
+    """Remove the keys that were added after schema 1.24 from a list of the valid keys of an interface.
+
+    A new interface key therefore changes no expectation. The function checks that the list has these keys.
+    """
+    match = re.fullmatch(r"(.*\.interfaces\.\w+\.\w+: unknown key .*; the valid keys are )(.*)", finding)
+    if match is None:
+        return finding
+    listed, added = match[2].split(", "), keys_without_column(INTERFACE).keys() - INTERFACE.columns.keys()
+    assert added <= set(listed)
+    return match[1] + ", ".join(name for name in listed if name not in added)
+
+
 def said_of(name: str) -> tuple[Document, str]:
     """The document, and its findings as text; paths in it are relative to the directory of documents."""
     before = Path.cwd()
@@ -30,7 +46,7 @@ def said_of(name: str) -> tuple[Document, str]:
         document = load(name)
     finally:
         os.chdir(before)
-    return document, "".join(f"{finding}\n" for finding in document.findings)
+    return document, "".join(f"{without_added_keys(str(finding))}\n" for finding in document.findings)
 
 
 def expected(name: str) -> Path:

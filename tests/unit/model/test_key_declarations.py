@@ -1,0 +1,120 @@
+"""The facts that vswitchctl derives from the declaration of a key."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Annotated
+
+import pytest
+from pydantic import create_model
+
+from tests.support.paths import ROOT
+from vswitchctl import __version__
+from vswitchctl.model.document.declaration import Model, Quantity, declared_keys, key, nested_models
+from vswitchctl.model.document.node_change import NodeChange
+from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.document.used_keys import required_releases
+from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
+from vswitchctl.topology.load import load_text
+from vswitchctl.topology.single_node import change_issues
+
+RECORDS = {
+    path.parent.name: version
+    for path in (ROOT / "tests/compat").glob("*/openapi.json")
+    if (version := parse_version(json.loads(path.read_text())["info"]["version"])) >= (0, 2, 0)
+}
+"""The recorded releases. Several builds with different keys had the version 0.1.0, so they are left out."""
+
+
+class FutureInterface(Interface):
+    mirror_to: tuple[str, ...] = key((), since="9.0.0", refers_to_endpoint=True)
+    delay: Annotated[int, Quantity("a delay", "ms")] = key(0, since="9.1.0", ge=0, le=500)
+
+
+class FutureNamespace(Namespace):
+    interfaces: dict[str, FutureInterface]
+
+
+class FutureTopology(Topology):
+    nodes: dict[str, FutureNamespace]
+
+
+def keys_without_release(root: Model, record: str) -> Iterator[str]:
+    """Yield the keys that a recorded release lacks, unless they or an outer key declare a later release."""
+    schema = json.loads((ROOT / "tests/compat" / record / "topology.schema.json").read_text())
+    definitions, models = {**schema["$defs"], "Topology": schema}, [root]
+    for model in models:
+        for name, declared in declared_keys(model).items():
+            since = None if declared.options.since_if else declared.options.since
+            if name in definitions.get(model.__name__, {}).get("properties", ()):
+                models += declared.models
+            elif since is None or parse_version(since.version) <= RECORDS[record]:
+                yield f"{model.__name__}.{name}"
+
+
+@pytest.mark.parametrize("record", RECORDS)
+def test_every_new_key_declares_its_release(record: str) -> None:
+    assert list(keys_without_release(Topology, record)) == [], "declare these keys with key(since=...)"
+
+
+@pytest.mark.parametrize("since", [None, "0.2.0"])
+def test_a_missing_or_published_release_is_noticed(since: str | None) -> None:
+    model = create_model("Interface", __base__=Interface, colour=(str, key("", since=since)))
+    assert list(keys_without_release(model, "a81ca25")) == ["Interface.colour"]
+
+
+def test_this_release_supports_all_its_keys() -> None:
+    for model in nested_models(Topology):
+        for name, declared in declared_keys(model).items():
+            if release := declared.options.since:
+                assert parse_version(release.version) <= parse_version(__version__), name
+
+
+def test_every_key_of_a_port_group_is_a_key_of_an_interface() -> None:
+    assert declared_keys(PortGroup).keys() <= declared_keys(Interface).keys()
+
+
+def test_a_new_key_counts_only_if_it_differs_from_its_default() -> None:
+    interface = FutureInterface(network="web", mirror_to=[], delay=5)
+    assert interface.model_dump().keys() & {"mirror_to", "delay"} == {"delay"}
+    assert {release.version: keys for release, keys in required_releases(interface).items()} == {
+        "9.1.0": {"delay"}
+    }
+
+
+def test_the_range_of_a_number_is_described() -> None:
+    assert declared_keys(FutureInterface)["delay"].describe_range() == "a delay from 0 to 500 ms"
+
+
+def test_a_change_of_one_node_cannot_break_a_reference() -> None:
+    plain = load_text("""
+name: lab
+networks: {web: {}}
+nodes:
+  br: {kind: bridge}
+  web1: {kind: namespace, bridge: br, interfaces: {eth0: {network: web}}}
+  ids: {kind: namespace, bridge: br, interfaces: {eth0: {network: web}}}
+""").require()
+
+    def mirror_to(end: str) -> NodeChange:
+        interfaces = {"eth0": FutureInterface(network="web", mirror_to=[end])}
+        node = FutureNamespace(kind="namespace", tenant="lab", interfaces=interfaces)
+        return NodeChange("web1", node, plain.links[:1])
+
+    def errors(change: NodeChange) -> list[str]:
+        before = mirror_to("ids:eth0").applied(FutureTopology.model_construct(**dict(plain)))
+        return [issue.message for issue in change_issues(before, change)]
+
+    assert errors(mirror_to("ids")) == errors(NodeChange("web1", None)) == []
+    assert errors(mirror_to("ids:eth1")) == ["unknown interface 'ids:eth1'"]
+    assert errors(NodeChange("ids", None)) == ["unknown node 'ids'"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [("from: {group: true}", "does not accept a boolean"), ("protocol: [tcp, udp]", "not a protocol")],
+)
+def test_a_value_of_the_wrong_type_in_a_single_rule_is_reported(keys: str, message: str) -> None:
+    (error,) = load_text(f"name: lab\nacls:\n  web: {{direction: in, action: deny, {keys}}}").errors
+    assert message in error.message
