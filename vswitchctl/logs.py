@@ -56,3 +56,5 @@ def set_up(level: str, form: Literal["text", "json"]) -> None:
     handler = logging.StreamHandler()
     handler.setFormatter(JsonLines() if form == "json" else TextLines(TEXT))
     logging.basicConfig(level=level, handlers=[handler])
+    for library in ("asyncio", "pyroute2"):  # Their debug messages would describe every netlink call.
+        logging.getLogger(library).setLevel(max(logging.INFO, logging.getLogger().level))

@@ -10,7 +10,7 @@ from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, TOPOLOGY, A, start_network
 from tests.support.vms.nics import nics
 
-GUARD = "from vswitchctl.drivers.netlink.bridge_guard import _is_there, unguard; {}"
+GUARD = "from vswitchctl.drivers.netlink.bridge_guard import is_guarded, unguard; {}"
 
 B = "52:54:00:aa:00:02"
 
@@ -52,7 +52,7 @@ def test_it_meets_nothing_there_while_libvirtd_starts_without_the_daemon(
     host.run(sys.executable, "-c", GUARD.format("unguard()"))  # as `nft flush ruleset` does
     stack.cli("up")
     until(
-        lambda: host.run(sys.executable, "-c", GUARD.format("print(_is_there())")) == "True\n", "it is back"
+        lambda: host.run(sys.executable, "-c", GUARD.format("print(is_guarded())")) == "True\n", "it is back"
     )
     stack.kill_daemon()
     host.kill_libvirtd()

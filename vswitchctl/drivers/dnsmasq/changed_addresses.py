@@ -2,33 +2,35 @@
 
 from __future__ import annotations
 
+import errno
 import socket
-from contextlib import suppress
 from pathlib import Path
 
-from pyroute2.netlink import rtnl
+from pyroute2 import IPRoute, NetlinkError
 
-from vswitchctl.drivers.dnsmasq.namespace_netlink import with_channel_in
-from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import request
+from vswitchctl.drivers.dnsmasq.namespace_netlink import with_iproute_in
 
 
 def prepare_for_changed_addresses(namespace: str) -> None:
     """Prepare a namespace whose reservations or subnets may have changed. Raises OSError."""
 
-    def prepare(channel: Channel) -> None:
+    def prepare(iproute: IPRoute) -> None:
         _accept_former_subnets()
-        _forget_neighbours(channel)
+        _forget_neighbours(iproute)
 
-    with_channel_in(namespace, prepare)
+    with_iproute_in(namespace, prepare)
 
 
-def _forget_neighbours(channel: Channel) -> None:
+def _forget_neighbours(iproute: IPRoute) -> None:
     """Empty the neighbour cache, so that no reply goes to the MAC address of an address's former owner."""
-    for entry in channel.dump(rtnl.RTM_GETNEIGH):
-        if entry[0] in (socket.AF_INET, socket.AF_INET6):
-            with suppress(FileNotFoundError):  # The entry has expired in the meantime.
-                channel.ask(request(rtnl.RTM_DELNEIGH, 0, entry))
+    for entry in list(iproute.get_neighbours()):
+        if entry["family"] not in (socket.AF_INET, socket.AF_INET6):
+            continue
+        try:
+            iproute.neigh("del", family=entry["family"], ifindex=entry["ifindex"], dst=entry.get("NDA_DST"))
+        except NetlinkError as error:
+            if error.code != errno.ENOENT:  # ENOENT means that the entry has expired in the meantime.
+                raise
 
 
 def _accept_former_subnets() -> None:

@@ -6,7 +6,12 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Final, TypeVar
 
+from pyroute2 import IPRoute
+
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    call_iproute,
+)
 from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
 from vswitchctl.errors import VswitchctlError
 
@@ -16,10 +21,15 @@ DEVICE: Final = "eth0"
 Result = TypeVar("Result")
 
 
+def with_iproute_in(namespace: str, action: Callable[[IPRoute], Result]) -> Result:
+    """Call the action with an IPRoute, in a thread that has entered the namespace. Raises OSError."""
+    _require_namespace(namespace)
+    return run_in_namespace(namespace, lambda: call_iproute(action))
+
+
 def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Result:
     """Call the action with a netlink channel, in a thread that has entered the namespace. Raises OSError."""
-    if not (NETNS_DIR / namespace).exists():
-        raise OSError(f"the namespace '{namespace}' is not on this host")
+    _require_namespace(namespace)
 
     def call() -> Result:
         try:
@@ -29,3 +39,8 @@ def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Resu
             raise OSError(str(error)) from error
 
     return run_in_namespace(namespace, call)
+
+
+def _require_namespace(namespace: str) -> None:
+    if not (NETNS_DIR / namespace).exists():
+        raise OSError(f"the namespace '{namespace}' is not on this host")

@@ -19,6 +19,7 @@ from vswitchctl.drivers.dnsmasq.no_forwarding import ip_families, stop_forwardin
 from vswitchctl.drivers.dnsmasq.request_filter import install_request_filter
 from vswitchctl.drivers.dnsmasq.unicast_nak import RENEWALS, refuse_outdated_renewals
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.pyroute2_calls import call_iproute
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 from vswitchctl.errors import UserError
 
@@ -41,7 +42,7 @@ def protect(namespace: str) -> None:
 
 
 def _protect(channel: Channel) -> None:
-    stop_forwarding(channel)
+    call_iproute(stop_forwarding)
     # A missing device is not an error. The guard adds the filter when the daemon has created the device.
     for index, name in socket.if_nameindex():
         if name == DEVICE:

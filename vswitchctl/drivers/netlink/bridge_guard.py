@@ -3,134 +3,137 @@
 When libvirtd starts, it puts the TAP of each running domain back into the Linux bridge of its XML
 (virDomainNetNotifyActualDevice in its src/conf/domain_conf.c). VMs of different tenants with the same bridge
 in their XML would then share a segment until the daemon takes them out again. Plugged TAPs are in a device
-group, and the table drops frames that enter a bridge from that group, or leave to it. Message formats:
-linux/netfilter/nfnetlink.h and nf_tables.h.
+group, and the table drops frames that enter a bridge from that group, or leave to it.
+
+pyroute2 encodes the messages, but its class NFTables cannot send them. NFTables puts each command into its
+own transaction, and its `commit` for several messages does not report errors.
 """
 
 from __future__ import annotations
 
 import socket
-import struct
-from collections.abc import Iterable
-from contextlib import closing
-from typing import Final
+import sys
+from typing import Any, Final
 
-from vswitchctl.drivers.netlink.message import HEADER, attribute
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLMSG_ERROR
+from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_NFTABLES, nfgen_msg
+from pyroute2.netlink.nfnetlink import nftsocket as nft
+from pyroute2.nftables.expressions import genex, verdict
+
+from vswitchctl.drivers.netlink.parse import messages, parse_error
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    encode_request,
+    nested,
+)
 
 PLUGGED: Final = 0x76000003
 """The device group (IFLA_GROUP) of TAPs that are ports of our switch, and of no Linux bridge."""
 
 TABLE: Final = "vswitchctl"
 
-NETLINK_NETFILTER: Final = 12
-BATCH_BEGIN, BATCH_END, SUBSYSTEM = 0x10, 0x11, 10
-NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE = 0, 1, 2, 3, 6
-REQUEST, ACK, CREATE, APPEND = 0x1, 0x4, 0x400, 0x800
-ERROR: Final = 2
-NESTED: Final = 1 << 15
-NFPROTO_BRIDGE: Final = 7
-HOOKS: Final = (("from", 0, 21), ("to", 4, 22))
-"""Chain, hook (NF_BR_PRE_ROUTING, NF_BR_POST_ROUTING) and key that the rule matches (NFT_META_IIFGROUP,
-NFT_META_OIFGROUP)."""
+# These numbers are from linux/netfilter/nfnetlink.h, linux/netfilter.h and linux/netfilter_bridge.h.
+NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END = 0x10, 0x11
+NFPROTO_BRIDGE, NF_DROP = 7, 0
+NF_BR_PRE_ROUTING, NF_BR_POST_ROUTING = 0, 4
+
+_CHANGE_FLAGS: Final = NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND
 
 
 def guard() -> bool:
-    """Create the table if it is missing, and return whether it was.
+    """Create the table if it is missing, and return whether it was missing.
 
-    Raises OSError, as where the kernel has no nftables for bridges.
+    Raises OSError, for example if the kernel has no nftables for bridges.
     """
-    if _is_there():  # a change costs an RCU grace period in the kernel, which delays starting guests
+    if is_guarded():  # A change costs an RCU grace period in the kernel, which would delay starting VMs.
         return False
-    _send([*_deleted(), _table(NEW_TABLE), *(_chain(name, hook) for name, hook, _ in HOOKS), *_rules()])
+    _commit(
+        *_delete_table(),
+        _table_request(nft.NFT_MSG_NEWTABLE),
+        _add_chain("from", NF_BR_PRE_ROUTING),
+        _add_chain("to", NF_BR_POST_ROUTING),
+        _add_drop_rule("from", nft.Meta.NFT_META_IIFGROUP),
+        _add_drop_rule("to", nft.Meta.NFT_META_OIFGROUP),
+    )
     return True
 
 
 def unguard() -> None:
     """Delete the table if it exists. Raises OSError."""
-    _send(_deleted())
+    _commit(*_delete_table())
 
 
-def _deleted() -> list[bytes]:
-    """Create, then delete: deleting a missing table is an error, and a batch is one transaction."""
-    return [_table(NEW_TABLE), _table(DELETE_TABLE)]
+def is_guarded() -> bool:
+    """Check whether the table exists. Raises OSError."""
+    return _send(_table_request(nft.NFT_MSG_GETTABLE, flags=0)) is None
 
 
-def _table(kind: int) -> bytes:
-    return _message(kind, _text(1, TABLE))
+def _delete_table() -> list[bytes]:
+    """Return requests that create and then delete the table, because deleting a missing table is an error."""
+    return [_table_request(nft.NFT_MSG_NEWTABLE), _table_request(nft.NFT_MSG_DELTABLE)]
 
 
-def _chain(name: str, hook: int) -> bytes:
-    where = _nested(4, _number(1, hook), _number(2, 0))
-    return _message(NEW_CHAIN, _text(1, TABLE), _text(3, name), where, _text(7, "filter"))
+def _table_request(kind: int, flags: int = _CHANGE_FLAGS) -> bytes:
+    return _request(nft.nft_table_msg, kind, flags, NFTA_TABLE_NAME=TABLE)
 
 
-def _rules() -> Iterable[bytes]:
-    """A rule per chain that drops frames from or to a device in the group PLUGGED."""
-    for name, _, key in HOOKS:
-        group = _nested(3, attribute(1, struct.pack("=I", PLUGGED)))
-        drop = _nested(2, _nested(2, _number(1, 0)))
-        expressions = (
-            _expression("meta", _number(1, 1), _number(2, key)),
-            _expression("cmp", _number(1, 1), _number(2, 0), group),
-            _expression("immediate", _number(1, 0), drop),
-        )
-        yield _message(NEW_RULE, _text(1, TABLE), _text(2, name), _nested(4, *expressions))
+def _add_chain(name: str, hook: int) -> bytes:
+    return _request(
+        nft.nft_chain_msg,
+        nft.NFT_MSG_NEWCHAIN,
+        NFTA_CHAIN_TABLE=TABLE,
+        NFTA_CHAIN_NAME=name,
+        NFTA_CHAIN_HOOK=nested(NFTA_HOOK_HOOKNUM=hook, NFTA_HOOK_PRIORITY=0),
+        NFTA_CHAIN_TYPE="filter",
+    )
 
 
-def _expression(name: str, *attributes: bytes) -> bytes:
-    return _nested(1, _text(1, name), _nested(2, *attributes))
-
-
-def _nested(kind: int, *attributes: bytes) -> bytes:
-    return attribute(kind | NESTED, b"".join(attributes))
-
-
-def _text(kind: int, text: str) -> bytes:
-    return attribute(kind, text.encode() + b"\0")
-
-
-def _number(kind: int, value: int) -> bytes:
-    return attribute(kind, struct.pack("!I", value))
-
-
-def _message(kind: int, *attributes: bytes, flags: int = REQUEST | ACK | CREATE | APPEND) -> bytes:
-    body = struct.pack("!BBH", NFPROTO_BRIDGE, 0, 0) + b"".join(attributes)
-    return HEADER.pack(16 + len(body), SUBSYSTEM << 8 | kind, flags, 0, 0) + body
-
-
-def _send(messages: Iterable[bytes]) -> None:
-    """Send messages as one transaction: all take effect, or none."""
-    ends = [
-        HEADER.pack(20, kind, REQUEST, 0, 0) + struct.pack("!BBH", 0, 0, SUBSYSTEM)
-        for kind in (BATCH_BEGIN, BATCH_END)
+def _add_drop_rule(chain: str, group_key: int) -> bytes:
+    """Return the request for a rule that drops a frame if its input or output device is in PLUGGED."""
+    group = nested(NFTA_DATA_VALUE=PLUGGED.to_bytes(4, sys.byteorder))
+    expressions = [
+        genex("meta", {"dreg": nft.Regs.NFT_REG_1, "key": group_key}),
+        genex("cmp", {"sreg": nft.Regs.NFT_REG_1, "op": nft.Cmp.NFT_CMP_EQ, "data": group}),
+        *verdict(NF_DROP),
     ]
-    for answer in _ask(ends[0] + b"".join(messages) + ends[1]):
-        code = _error(answer)
-        if code:
-            raise OSError(
-                code,
-                "cannot create the nftables table that keeps the TAP devices of VMs out of Linux bridges",
-            )
+    return _request(
+        nft.nft_rule_msg,
+        nft.NFT_MSG_NEWRULE,
+        NFTA_RULE_TABLE=TABLE,
+        NFTA_RULE_CHAIN=chain,
+        NFTA_RULE_EXPRESSIONS=expressions,
+    )
 
 
-def _is_there() -> bool:
-    return not any(map(_error, _ask(_message(GET_TABLE, _text(1, TABLE), flags=REQUEST))))
+def _request(
+    message_class: type[nfgen_msg], kind: int, flags: int = _CHANGE_FLAGS, **attributes: Any
+) -> bytes:
+    fields = {"nfgen_family": NFPROTO_BRIDGE}
+    return encode_request(message_class, NFNL_SUBSYS_NFTABLES << 8 | kind, fields, attributes, flags)
 
 
-def _ask(request: bytes) -> list[bytes]:
-    """Send a request and return the answers, which the kernel has queued by the time that send() returns."""
-    answers = []
-    with closing(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)) as netfilter:
+def _commit(*requests: bytes) -> None:
+    """Send the requests as one transaction, so that either all or none of them take effect."""
+    begin, end = (
+        encode_request(nfgen_msg, kind, {"res_id": NFNL_SUBSYS_NFTABLES}, {}, flags=0)
+        for kind in (NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END)
+    )
+    if error := _send(b"".join((begin, *requests, end))):
+        raise OSError(
+            error.errno,
+            "cannot create the nftables table that keeps the TAP devices of VMs out of Linux bridges",
+        )
+
+
+def _send(datagram: bytes) -> OSError | None:
+    """Send requests and return the first error. The kernel queues all replies before send() returns."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netfilter:
         netfilter.bind((0, 0))
-        netfilter.send(request)
+        netfilter.send(datagram)
         while True:
             try:
-                answers.append(netfilter.recv(65536, socket.MSG_DONTWAIT))
+                replies = netfilter.recv(65536, socket.MSG_DONTWAIT)
             except BlockingIOError:
-                return answers
-
-
-def _error(answer: bytes) -> int:
-    """The errno that an answer holds, 0 for none."""
-    kind = HEADER.unpack_from(answer)[1]
-    return -int(struct.unpack_from("=i", answer, HEADER.size)[0]) if kind == ERROR else 0
+                return None
+            for kind, flags, _, body in messages(replies):
+                if kind == NLMSG_ERROR and (error := parse_error(flags, body)):
+                    return error

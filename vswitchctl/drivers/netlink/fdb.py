@@ -6,20 +6,26 @@ import socket
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 
+from pyroute2 import IPRoute
 from pyroute2.netlink.rtnl.ndmsg import NUD_PERMANENT
+
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    call_iproute,
+)
 
 
 def learned(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
     """Linux bridge -> MAC address -> the port that it was learned on, without owned ports."""
-    from pyroute2.iproute import IPRoute  # 20 ms, which only hosts with Linux bridges need
+    return call_iproute(lambda iproute: _read_learned(iproute, owned))
 
+
+def _read_learned(iproute: IPRoute, owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
     macs: dict[str, dict[str, str]] = defaultdict(dict)
-    with IPRoute() as rtnl:
-        names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in rtnl.get_links()}
-        for entry in rtnl.get_neighbours(family=socket.AF_BRIDGE):
-            bridge, mac = names.get(entry.get_attr("NDA_MASTER")), entry.get_attr("NDA_LLADDR")
-            port = names.get(entry["ifindex"], "")
-            # Permanent entries are the ports' own addresses.
-            if bridge and mac and port not in owned and not entry["state"] & NUD_PERMANENT:
-                macs[bridge][mac.lower()] = port
+    names = {link["index"]: link.get_attr("IFLA_IFNAME") for link in iproute.get_links()}
+    for entry in iproute.get_neighbours(family=socket.AF_BRIDGE):
+        bridge, mac = names.get(entry.get_attr("NDA_MASTER")), entry.get_attr("NDA_LLADDR")
+        port = names.get(entry["ifindex"], "")
+        # Permanent entries are the ports' own addresses.
+        if bridge and mac and port not in owned and not entry["state"] & NUD_PERMANENT:
+            macs[bridge][mac.lower()] = port
     return macs

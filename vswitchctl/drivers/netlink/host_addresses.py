@@ -2,6 +2,9 @@
 
 The kernel needs no downtime for that: an address may be on two devices, so it is added before it is deleted,
 and connections keep their local address all the time (TCP looks its route up anew).
+
+pyroute2 decodes and encodes the addresses. The attributes of a route are copied as bytes, because pyroute2
+cannot encode every metric and encapsulation that the kernel reports.
 """
 
 from __future__ import annotations
@@ -13,12 +16,16 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from pyroute2.netlink import NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE, rtnl
-from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_MANAGETEMPADDR, IFA_F_NODAD, IFA_F_NOPREFIXROUTE
+from pyroute2.netlink import NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE, rtnl
+from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_MANAGETEMPADDR, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
 
 from vswitchctl.drivers.netlink import message
-from vswitchctl.drivers.netlink.message import ADDRESS, IFA, ROUTE, RTA, RTM_F_CLONED, attribute
+from vswitchctl.drivers.netlink.message import IFA, ROUTE, RTA, RTM_F_CLONED, attribute
 from vswitchctl.drivers.netlink.parse import Link, attributes
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    decode_reply,
+    encode_request,
+)
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.kernel_limits import IFNAME_MAX
@@ -87,11 +94,16 @@ def rescued(work: Work, doomed: Mapping[LinkPlace, Change | None]) -> dict[LinkP
 def _move(work: Work, change: Change, source: Link, target: Link) -> None:
     """Add everything to the target, and only if that has succeeded delete it from the source."""
     channel = work.host.channels[ROOT]
-    there = [body for body in channel.dump(rtnl.RTM_GETADDR) if _is_moved(body, source.index)]
+    host_addresses = (decode_reply(ifaddrmsg, body) for body in channel.dump(rtnl.RTM_GETADDR))
+    addresses = [
+        address
+        for address in host_addresses
+        if address["index"] == source.index and address["scope"] != RT_SCOPE_HOST
+    ]
     routes = sorted(_routes(channel.dump(rtnl.RTM_GETROUTE), source.index), key=_after_gateway)
     added, deleted = Batch(), Batch()
-    for body in there:
-        added.add(change, _address(body, source, target), part="an address of the host")
+    for address in addresses:
+        added.add(change, _copy_address(address, source, target), part="an address of the host")
     for body in routes:
         request = message.request(
             rtnl.RTM_NEWROUTE, NLM_F_CREATE | NLM_F_APPEND, _route(body, source, target)
@@ -105,39 +117,32 @@ def _move(work: Work, change: Change, source: Link, target: Link) -> None:
         request = message.request(rtnl.RTM_DELROUTE, 0, _route(body, source, source))
         deleted.add(change, request, (errno.ESRCH,), "a route")
     deleted.add(change, message.promote_secondaries(source.index))
-    for body in there:
-        request = message.request(rtnl.RTM_DELADDR, 0, _bare(body))
+    for address in addresses:
+        request = _delete_address(address)
         deleted.add(change, request, (errno.EADDRNOTAVAIL,), "an address of the host")
     work.send(ROOT, deleted)
 
 
-def _is_moved(body: bytes, index: int) -> bool:
-    _, _, _, scope, device = ADDRESS.unpack_from(body)
-    return bool(device == index and scope != RT_SCOPE_HOST)
+def _delete_address(address: ifaddrmsg) -> bytes:
+    """Return the request that deletes an address from its device."""
+    fields = {name: address[name] for name in ("family", "prefixlen", "flags", "scope", "index")}
+    values = {name: value for name, value in address["attrs"] if name in ("IFA_LOCAL", "IFA_ADDRESS")}
+    return encode_request(ifaddrmsg, rtnl.RTM_DELADDR, fields, values)
 
 
-def _bare(body: bytes) -> bytes:
-    """The address alone, as a deletion names it."""
-    found = attributes(body, ADDRESS.size)
-    wanted = (IFA["IFA_LOCAL"], IFA["IFA_ADDRESS"])
-    return body[: ADDRESS.size] + b"".join(attribute(kind, found[kind]) for kind in wanted if kind in found)
-
-
-def _address(body: bytes, source: Link, target: Link) -> bytes:
-    """The same address for another device: with its lifetime, label, metric and protocol."""
-    family, length, low_flags, scope, _ = ADDRESS.unpack_from(body)
-    found = attributes(body, ADDRESS.size)
-    flags = int.from_bytes(found.pop(IFA["IFA_FLAGS"], bytes([low_flags])), sys.byteorder) & SETTABLE
-    if family == socket.AF_INET6:
-        flags |= IFA_F_NODAD  # it was on this link already
-    label = found.pop(IFA["IFA_LABEL"], b"").rstrip(b"\0").decode()
-    payload = b"".join(attribute(kind, value) for kind, value in found.items())
-    payload += attribute(IFA["IFA_FLAGS"], struct.pack("=I", flags))
-    if label:
-        renamed = (target.name + label.removeprefix(source.name))[:IFNAME_MAX]
-        payload += attribute(IFA["IFA_LABEL"], renamed.encode() + b"\0")
-    head = ADDRESS.pack(family, length, 0, scope, target.index)
-    return message.request(rtnl.RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, head + payload)
+def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
+    """Return the request that adds an address to the target with its lifetime, label, metric and protocol."""
+    values = {name: value for name, value in address["attrs"] if name in IFA}
+    values["IFA_FLAGS"] = values.get("IFA_FLAGS", address["flags"]) & SETTABLE
+    if address["family"] == socket.AF_INET6:
+        values["IFA_FLAGS"] |= IFA_F_NODAD  # The address has already been in use on this link.
+    if label := values.pop("IFA_LABEL", ""):
+        values["IFA_LABEL"] = (target.name + label.removeprefix(source.name))[:IFNAME_MAX]
+    if lifetimes := values.get("IFA_CACHEINFO"):
+        values["IFA_CACHEINFO"] = {name: lifetimes[name] for name in ("ifa_preferred", "ifa_valid")}
+    fields = {name: address[name] for name in ("family", "prefixlen", "scope")} | {"index": target.index}
+    flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE
+    return encode_request(ifaddrmsg, rtnl.RTM_NEWADDR, fields, values, flags)
 
 
 def _routes(bodies: Sequence[bytes], index: int) -> Iterator[bytes]:

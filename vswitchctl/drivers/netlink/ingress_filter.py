@@ -8,6 +8,8 @@ and `nft flush ruleset` does not affect it.
 The filter is attached to a `clsact` qdisc. When Open vSwitch opens a port, it deletes a qdisc of the kind
 `ingress`, but not a `clsact` qdisc (netdev_linux_set_policing in its lib/netdev-linux.c).
 
+pyroute2 cannot encode or decode a classic program, because it defines TCA_BPF_OPS as a single integer.
+
 The file scripts/debian/libvirt-hook contains the PROGRAMS in the notation of tc(8).
 """
 

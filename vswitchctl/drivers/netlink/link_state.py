@@ -1,4 +1,4 @@
-"""Read whether the host's devices are up and have a carrier, and set the devices of uplinks up."""
+"""Reads the carrier of devices that other programs have created, sets them up, and changes their MTU."""
 
 from __future__ import annotations
 
@@ -6,14 +6,18 @@ import errno
 import json
 import logging
 import socket
-from collections.abc import Collection
-from contextlib import closing, suppress
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
+from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
 
-from vswitchctl.drivers.netlink import message
-from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    call_iproute,
+    to_os_error,
+)
 from vswitchctl.model.state.link_state import LinkState
 
 LOG = logging.getLogger(__name__)
@@ -23,15 +27,35 @@ def read_link_states(names: Collection[str]) -> dict[str, LinkState]:
     """Read the state of devices from the kernel, without a cache and without a lock."""
     if not names:
         return {}
-    with closing(Channel(0)) as channel:
-        return {name: _read_state(channel, name) for name in names}
+    return call_iproute(lambda iproute: {name: _read_state(iproute, name) for name in names})
 
 
-def _read_state(channel: Channel, name: str) -> LinkState:
+def set_mtus(mtus: Mapping[str, int]) -> dict[str, str]:
+    """Set the MTU of each device that still exists, and return the kernel's reason for each refusal."""
+    errors = _set_links({name: {"mtu": mtu} for name, mtu in mtus.items()})
+    return {name: str(error) for name, error in errors.items() if error.errno != errno.ENODEV}
+
+
+def _set_links(settings: Mapping[str, Mapping[str, Any]]) -> dict[str, OSError]:
+    """Change the settings of each named device, and return the errors of the devices that failed."""
+
+    def set_all(iproute: IPRoute) -> dict[str, OSError]:
+        errors = {}
+        for name, values in settings.items():
+            try:
+                iproute.link("set", ifname=name, **values)
+            except NetlinkError as error:
+                errors[name] = to_os_error(error)
+        return errors
+
+    return call_iproute(set_all) if settings else {}
+
+
+def _read_state(iproute: IPRoute, name: str) -> LinkState:
     try:
-        flags = message.LINK.unpack_from(channel.ask(message.get_link(channel.index(name))))[3]
-    except OSError as error:
-        if error.errno != errno.ENODEV:
+        flags = iproute.link("get", ifname=name)[0]["flags"]
+    except NetlinkError as error:
+        if error.code not in (errno.ENODEV, errno.ERANGE):  # ERANGE means that the name is too long.
             raise
         return LinkState.MISSING
     if not flags & IFF_UP:
@@ -62,11 +86,9 @@ class UplinkDevices:
         if indexes == self._taken:
             return
         new_devices = [name for name, index in indexes.items() if self._taken.get(name) != index]
-        with closing(Channel(0)) as channel:
-            errors = channel.run([message.set_link(name, up=True) for name in new_devices])
-        for name, error in zip(new_devices, errors, strict=True):
-            if error is not None:  # The health reports the device as down.
-                LOG.warning("cannot bring up uplink device %s: %s", name, error.strerror)
+        for name, error in _set_links({name: {"state": "up"} for name in new_devices}).items():
+            # The health reports the device as down.
+            LOG.warning("cannot bring up uplink device %s: %s", name, error.strerror)
         self._taken = indexes
         try:
             self._file.write_text(json.dumps(indexes), encoding="utf-8")

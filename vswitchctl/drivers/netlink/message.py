@@ -260,23 +260,6 @@ def delete_advertised_default_route() -> bytes:
     return _message(rtnl.RTM_DELROUTE, 0, head)
 
 
-def delete_local_route(index: int, text: str) -> bytes:
-    """Delete the local route that the kernel has added with an address of a device. The address stays."""
-    own = ip_interface(text).ip
-    family = socket.AF_INET if own.version == 4 else socket.AF_INET6
-    head = ROUTE.pack(family, own.max_prefixlen, 0, 0, RT_TABLE_LOCAL, 0, RT_SCOPE_HOST, RTN_LOCAL, 0)
-    body = head + attribute(RTA["RTA_DST"], own.packed) + _u32(RTA["RTA_OIF"], index)
-    return _message(rtnl.RTM_DELROUTE, 0, body)
-
-
-def get_route(to: str) -> bytes:
-    """Look up the route to an address, as it is in the routing table (RTM_F_FIB_MATCH)."""
-    target = ip_address(to)
-    family = socket.AF_INET if target.version == 4 else socket.AF_INET6
-    head = ROUTE.pack(family, target.max_prefixlen, 0, 0, 0, 0, 0, 0, RTM_F_FIB_MATCH)
-    return _message(rtnl.RTM_GETROUTE, 0, head + attribute(RTA["RTA_DST"], target.packed))
-
-
 def new_nsid(descriptor: int) -> bytes:
     """Assign a namespace an id (nsid) in the caller's namespace."""
     body = bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor)

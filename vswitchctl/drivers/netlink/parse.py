@@ -262,5 +262,10 @@ def parse_error(flags: int, body: bytes) -> OSError | None:
         request = HEADER.unpack_from(body, 4)[0]
         skip = 4 + (16 if flags & NLM_F_CAPPED else request + 3 & ~3)
         said = attributes(body, skip).get(NLMSGERR_ATTR_MSG, b"").rstrip(b"\0").decode(errors="replace")
+    return kernel_error(number, said)
+
+
+def kernel_error(number: int, explanation: str) -> OSError:
+    """Return the error for a refused request, with the errno's name and the kernel's explanation."""
     name = errno.errorcode.get(number, str(number))
-    return OSError(number, f"{os.strerror(number)} ({name})" + (f": {said}" if said else ""))
+    return OSError(number, f"{os.strerror(number)} ({name})" + (f": {explanation}" if explanation else ""))

@@ -7,18 +7,14 @@ from pathlib import Path
 from typing import Final
 
 from pyroute2.netlink import rtnl
+from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import QDISC
-from vswitchctl.drivers.netlink.parse import attributes
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    decode_reply,
+)
 
 DEVICES: Final = Path("/sys/class/net")
-
-TC_H_ROOT: Final = 0xFFFFFFFF
-"""linux/pkt_sched.h."""
-
-TCA_KIND: Final = 1
-"""linux/rtnetlink.h."""
 
 
 def root_qdiscs(channel: Channel) -> dict[int, str]:
@@ -26,12 +22,12 @@ def root_qdiscs(channel: Channel) -> dict[int, str]:
 
     The kernel's defaults, which have no handle, are left out. Raises ApplyError.
     """
-    kinds = {}
-    for body in channel.dump(rtnl.RTM_GETQDISC):
-        _, index, handle, parent, _ = QDISC.unpack_from(body)
-        if parent == TC_H_ROOT and handle >> 16:
-            kinds[index] = attributes(body, QDISC.size).get(TCA_KIND, b"").rstrip(b"\0").decode()
-    return kinds
+    qdiscs = (decode_reply(tcmsg, body) for body in channel.dump(rtnl.RTM_GETQDISC))
+    return {
+        qdisc["index"]: qdisc.get_attr("TCA_KIND", "")
+        for qdisc in qdiscs
+        if qdisc["parent"] == rtnl.TC_H_ROOT and qdisc["handle"] >> 16
+    }
 
 
 def link_speeds(names: Collection[str]) -> dict[str, int]:

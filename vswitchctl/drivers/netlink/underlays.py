@@ -9,11 +9,19 @@ Even its local routes are deleted: see `drivers/processes/tunnel_routes.py`.
 from __future__ import annotations
 
 import errno
+import socket
 import time
 from collections.abc import Sequence
+from ipaddress import ip_interface
+
+from pyroute2.netlink import rtnl
+from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.addresses import set_addresses
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    encode_request,
+)
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import ROOT, RouteSpec, UnderlaySpec
@@ -53,9 +61,22 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     work.done(len(changes))
 
 
+def _local_route_deletion(index: int, address: str) -> bytes:
+    """Return the request that deletes the kernel's local route for an address, but keeps the address."""
+    ip = ip_interface(address).ip
+    fields = {
+        "family": socket.AF_INET if ip.version == 4 else socket.AF_INET6,
+        "dst_len": ip.max_prefixlen,
+        "table": message.RT_TABLE_LOCAL,
+        "scope": message.RT_SCOPE_HOST,
+        "type": message.RTN_LOCAL,
+    }
+    return encode_request(rtmsg, rtnl.RTM_DELROUTE, fields, {"RTA_DST": str(ip), "RTA_OIF": index})
+
+
 def _delete_local_route(work: Work, change: Change, index: int, address: str, patience: float) -> None:
     """Delete the local route of an address. patience: seconds to wait for a route that is not there yet."""
-    request, deadline = message.delete_local_route(index, address), time.monotonic() + patience
+    request, deadline = _local_route_deletion(index, address), time.monotonic() + patience
     while (error := work.host.channels[ROOT].run([request])[0]) is not None:
         if error.errno != errno.ESRCH:
             reason = (

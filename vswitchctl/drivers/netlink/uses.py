@@ -5,33 +5,30 @@ Those are VLAN or macvlan devices. Read when a device is about to become a port,
 
 from __future__ import annotations
 
-import sys
+import errno
+import os
+import socket
 from collections.abc import Collection, Iterable, Iterator
-from struct import unpack_from
+from ipaddress import ip_address
 from typing import Final
 
 from pyroute2.netlink import rtnl
+from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
+from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.message import (
-    ATTRIBUTE,
-    IFLA,
-    IFLA_INFO_DATA,
-    IFLA_INFO_KIND,
-    LINK,
-    ROUTE,
     RT_SCOPE_UNIVERSE,
-    RTA,
-    get_route,
+    RTM_F_FIB_MATCH,
 )
-from vswitchctl.drivers.netlink.parse import Address, attributes, parse_address, parse_link
+from vswitchctl.drivers.netlink.parse import Address, parse_address, parse_link
+from vswitchctl.drivers.netlink.pyroute2_calls import (
+    decode_reply,
+    encode_request,
+)
+from vswitchctl.errors import ApplyError
+from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.state.host_device import DeviceUse
-
-IFLA_VLAN_ID: Final = 1
-"""linux/if_link.h."""
-
-IFLA_PROP_LIST: Final = 52
-"""linux/if_link.h: a list of IFLA_ALT_IFNAME, since Linux 5.5."""
 
 ANYWHERE: Final = ("240.0.0.1", "3fff::1")
 """Addresses that no route but the default one leads to: RFC 1112 section 4 (class E), RFC 9637."""
@@ -39,49 +36,50 @@ ANYWHERE: Final = ("240.0.0.1", "3fff::1")
 ON_TOP: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
 """Kinds of devices on top of another one; they report its index as IFLA_LINK."""
 
-RTNH: Final = 8
-"""sizeof(struct rtnexthop); its last four bytes are an ifindex: linux/rtnetlink.h."""
+_VLAN_ID: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VLAN_ID")
 
 
 def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse]:
-    """Name -> use, of those devices that exist. Raises ApplyError."""
-    bodies = channel.dump(rtnl.RTM_GETLINK)
-    links = {link.index: link for link in map(parse_link, bodies)}
-    vlans = {parse_link(body).index: vlan for body in bodies if (vlan := _vlan(body)) is not None}
+    """Return how the host uses each of the named devices that exists. Raises ApplyError."""
+    indexes = {name: _find_index(channel, name) for name in names}
+    # A host can have thousands of links and addresses, so the bulk parser reads these dumps.
+    links, vlans = {}, {}
+    for body in channel.dump(rtnl.RTM_GETLINK):
+        link = parse_link(body)
+        links[link.index] = link
+        if link.kind == "vlan" and link.peer in indexes.values():
+            vlans[link.index] = decode_reply(ifinfmsg, body).get(_VLAN_ID)
     addresses = [parse_address(body) for body in channel.dump(rtnl.RTM_GETADDR)]
-    default = {index for address in ANYWHERE for index in _way_to(channel, address)}
+    default_devices = {index for address in ANYWHERE for index in _output_devices(channel, address)}
     uses = {}
-    for link, name in ((links[parse_link(body).index], name) for body in bodies for name in _names(body)):
-        if name in names:
-            master = links.get(link.master)
-            above = [
-                candidate
-                for candidate in links.values()
-                if candidate.peer == link.index and candidate.kind in ON_TOP
-            ]
-            uses[name] = DeviceUse(
-                name="" if name == link.name else link.name,
-                addresses=_global(addresses, link.index),
-                default_route=link.index in default,
-                master="" if master is None else master.name,
-                master_kind="" if master is None else master.kind,
-                above={candidate.name: candidate.kind for candidate in above if candidate.peer_nsid is None},
-                vlans={
-                    candidate.name: vlans[candidate.index] for candidate in above if candidate.index in vlans
-                },
-            )
+    for index, name in sorted((index, name) for name, index in indexes.items() if index in links):
+        link = links[index]
+        master = links.get(link.master)
+        uppers = [upper for upper in links.values() if upper.peer == index and upper.kind in ON_TOP]
+        uses[name] = DeviceUse(
+            name="" if name == link.name else link.name,
+            addresses=_global(addresses, index),
+            default_route=index in default_devices,
+            master="" if master is None else master.name,
+            master_kind="" if master is None else master.kind,
+            above={upper.name: upper.kind for upper in uppers if upper.peer_nsid is None},
+            vlans={upper.name: vlans[upper.index] for upper in uppers if upper.index in vlans},
+        )
     return uses
 
 
-def _names(body: bytes) -> Iterator[str]:
-    """The name of a device, and its alternative ones."""
-    yield parse_link(body).name
-    listed = attributes(body, LINK.size).get(IFLA_PROP_LIST, b"")
-    at = 0
-    while at + 4 <= len(listed):
-        length, _ = ATTRIBUTE.unpack_from(listed, at)
-        yield listed[at + 4 : at + length].rstrip(b"\0").decode()
-        at += max(4, length + 3 & ~3)
+def _find_index(channel: Channel, name: str) -> int:
+    """Return the index of the device with this name or alternative name, or 0 if no device has the name."""
+    encoded = os.fsencode(name)
+    attribute = "IFLA_IFNAME" if len(encoded) <= IFNAME_MAX else "IFLA_ALT_IFNAME"
+    try:
+        return parse_link(
+            channel.ask(encode_request(ifinfmsg, rtnl.RTM_GETLINK, {}, {attribute: encoded}))
+        ).index
+    except OSError as error:
+        if error.errno in (errno.ENODEV, errno.ERANGE, errno.EINVAL):  # The name is unknown or invalid.
+            return 0
+        raise ApplyError(f"the kernel refused to list its network devices: {error.strerror}") from error
 
 
 def _global(addresses: Iterable[Address], index: int) -> tuple[str, ...]:
@@ -90,24 +88,16 @@ def _global(addresses: Iterable[Address], index: int) -> tuple[str, ...]:
     )
 
 
-def _vlan(body: bytes) -> int | None:
-    info = attributes(attributes(body, LINK.size).get(IFLA["IFLA_LINKINFO"], b""), 0)
-    if info.get(IFLA_INFO_KIND, b"").rstrip(b"\0") != b"vlan":
-        return None
-    return int.from_bytes(attributes(info.get(IFLA_INFO_DATA, b""), 0).get(IFLA_VLAN_ID, b""), sys.byteorder)
-
-
-def _way_to(channel: Channel, address: str) -> Iterator[int]:
-    """The output devices of the route to an address; none where there is no route."""
+def _output_devices(channel: Channel, address: str) -> Iterator[int]:
+    """Yield the index of each output device of the route to an address, if there is a route."""
+    destination = ip_address(address)
+    family = socket.AF_INET if destination.version == 4 else socket.AF_INET6
+    # With RTM_F_FIB_MATCH, the kernel returns the route with all its next hops instead of choosing one.
+    fields = {"family": family, "dst_len": destination.max_prefixlen, "flags": RTM_F_FIB_MATCH}
+    request = encode_request(rtmsg, rtnl.RTM_GETROUTE, fields, {"RTA_DST": address})
     try:
-        route = attributes(channel.ask(get_route(address)), ROUTE.size)
+        route = decode_reply(rtmsg, channel.ask(request))
     except OSError:
         return
-    hops = route.get(RTA["RTA_MULTIPATH"], b"")
-    offset = 0
-    while offset + RTNH <= len(hops):
-        length, index = unpack_from("=H2xi", hops, offset)
-        yield index
-        offset += max(RTNH, length + 3 & ~3)
-    if RTA["RTA_OIF"] in route:
-        yield int.from_bytes(route[RTA["RTA_OIF"]], sys.byteorder)
+    yield from (hop["oif"] for hop in route.get_attr("RTA_MULTIPATH") or ())
+    yield from route.get_attrs("RTA_OIF")

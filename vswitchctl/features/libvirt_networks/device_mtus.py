@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable
 
 from vswitchctl.compiler.vm_nics import VmNic, running_nic_mtus
-from vswitchctl.drivers.netlink.link_mtu import set_mtus
+from vswitchctl.drivers.netlink.link_state import set_mtus
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.domains import ObservedDomains
