@@ -1,6 +1,6 @@
 """Storm control: limits for the broadcast, multicast and unknown unicast packets that a port sends.
 
-Tables storm, and unknown_storm for unicast to an address that no port has; `qos.py` sends packets there.
+Tables storm, and unknown_storm for unicast to an address that no port has; `app.py` sends packets there.
 Each limit is a meter of the bridge: a packet over it is dropped.
 """
 
@@ -27,7 +27,7 @@ any other, with a limit of its own."""
 BROADCAST = 0xFFFFFFFFFFFF
 
 TO_ALL, TO_GROUPS, TO_UNKNOWN = 4, 5, 6
-"""Slots of a port's meters, after those of `qos.py`. A slot is part of the meter's id: it stays."""
+"""Slots of a port's meters, after those of `app.py`. A slot is part of the meter's id: it stays."""
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
 _NOWHERE: Match = {IN_PORT: Var("port"), OUT_PORT: 0}

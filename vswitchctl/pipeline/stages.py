@@ -1,4 +1,4 @@
-"""The stages of the pipeline, into which an app can insert tables. PIPELINE.md shows an example."""
+"""The stages of the pipeline, into which an app can insert tables (docs/design/pipeline.md)."""
 
 from __future__ import annotations
 
