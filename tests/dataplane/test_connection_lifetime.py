@@ -102,7 +102,7 @@ def test_the_policy_of_another_program_stays(switch) -> None:
 def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monkeypatch) -> None:
     clock = SimpleNamespace(seconds=0.0, monotonic=lambda: clock.seconds)
     monkeypatch.setattr(nat_standby, "time", clock)
-    standby = nat_standby.TranslationStandby(dict, None, None, None)
+    standby = nat_standby.NatStandby(dict, None, None, None)
     copy = nat_standby._Copy("hv1")
 
     def copy_after_an_hour(**change) -> None:

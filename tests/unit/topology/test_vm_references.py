@@ -11,7 +11,7 @@ import pytest
 from tests.support.samples.passes import Passes
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.features.acl.compile import AclSets, acl_rules
-from vswitchctl.features.conntrack.revoked_connections import Revoked
+from vswitchctl.features.conntrack.revoked_connections import RevokedConnections
 from vswitchctl.features.routing.compile import switch_routers
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, node_name
@@ -265,7 +265,7 @@ def test_connections_are_checked_after_the_pass_that_removes_a_member(
 ) -> None:
     intent, passes, checked = {"site": joined(member(5))}, Passes(), list[str | None]()
     loop: Any = SimpleNamespace(host="", snapshot=passes.snapshot)
-    revoked = Revoked(lambda: intent, loop, loop)
+    revoked = RevokedConnections(lambda: intent, loop, loop)
     monkeypatch.setattr(revoked, "_end_translated", lambda stored, _: checked.append(inner(stored.topology)))
     monkeypatch.setattr(revoked, "wake", revoked._look)
 

@@ -103,7 +103,7 @@ def _knows_macs(topology: Topology, acls: Acls) -> bool:
     return False
 
 
-class Revoked(Worker, Watcher):
+class RevokedConnections(Worker, Watcher):
     """Checks connections after each pass that changed a topology's generation or members. Thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.features.conntrack.revoked_connections import Revoked
+from vswitchctl.features.conntrack.revoked_connections import RevokedConnections
 from vswitchctl.features.conntrack.small_fragments import SmallFragments
-from vswitchctl.features.conntrack.zone_limits import FairShare
+from vswitchctl.features.conntrack.zone_limits import ZoneLimiter
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
-    yield Revoked(context.store.read, context.loop, context.appctl)
-    yield FairShare(context.store.read, context.loop, context.appctl)
+    yield RevokedConnections(context.store.read, context.loop, context.appctl)
+    yield ZoneLimiter(context.store.read, context.loop, context.appctl)
     yield SmallFragments(context.loop, context.appctl)
 
 

@@ -98,7 +98,7 @@ def shares(
     }
 
 
-class FairShare(Worker, Watcher):
+class ZoneLimiter(Worker, Watcher):
     """Updates limits now and then, and after a pass with other interfaces or a new switch. Thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Callable[..., str]) -> None:

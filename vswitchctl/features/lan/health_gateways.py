@@ -52,9 +52,8 @@ class GatewayObserver:
                 yield _without_switch(topology, gateway, snapshot.host, silent[0])
             else:
                 is_active = Owner(topology.name, f"networks/{gateway.network}") in answered
-                yield judge_gateway(
-                    topology, gateway, heard, self._loop.snapshot().fact(IGNORED_HEARTBEATS), is_active
-                )
+                stopped = self._loop.snapshot().fact(IGNORED_HEARTBEATS)
+                yield judge_gateway(topology, gateway, heard, stopped, is_active)
 
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)

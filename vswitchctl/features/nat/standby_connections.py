@@ -49,7 +49,7 @@ class _Copy(NamedTuple):
     tcp_refresh_at: float = 0.0
 
 
-class TranslationStandby(Worker, Watcher):
+class NatStandby(Worker, Watcher):
     """Thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, peers: Peers, appctl: Unixctl) -> None:

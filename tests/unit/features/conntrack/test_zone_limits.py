@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.separate_acls import allow, lan
-from vswitchctl.features.conntrack.zone_limits import LOOK_SECONDS, FairShare, shares
+from vswitchctl.features.conntrack.zone_limits import LOOK_SECONDS, ZoneLimiter, shares
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.reconcile.diff import Delta
@@ -111,7 +111,7 @@ def test_limits_are_read_again_for_other_interfaces_or_a_new_switch_and_not_for_
     last = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
     loop = SimpleNamespace(host="hv1", snapshot=lambda: Snapshot(last))
     stored = Stored(lan(), 1, {}, zones={"a:i": 1})
-    watcher = FairShare(lambda: {"lan": stored}, loop, appctl)
+    watcher = ZoneLimiter(lambda: {"lan": stored}, loop, appctl)
     assert reads(PassChanges())
     change = PolicyChange("acls", "a", (Rule.model_validate(allow()),))
     stored = replace(stored, topology=change.applied(stored.topology))

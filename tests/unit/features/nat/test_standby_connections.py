@@ -10,7 +10,7 @@ from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from vswitchctl.features.lan.gateway_hosts import mark
 from vswitchctl.features.nat.hosts import shared_routers
-from vswitchctl.features.nat.standby_connections import TranslationStandby
+from vswitchctl.features.nat.standby_connections import NatStandby
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.load import load
 
@@ -26,7 +26,7 @@ class Standby:
         self.last = SimpleNamespace()
         loop = SimpleNamespace(host=host, snapshot=lambda: Snapshot(self.last))
         stored = allocated(TOPOLOGY)
-        self._standby = TranslationStandby(lambda: {TOPOLOGY.name: stored}, loop, None, None)
+        self._standby = NatStandby(lambda: {TOPOLOGY.name: stored}, loop, None, None)
         monkeypatch.setattr(self._standby, "_transfer", self._transfer)
         monkeypatch.setattr(
             "vswitchctl.features.nat.standby_connections.connection_table", lambda *_: "a table"

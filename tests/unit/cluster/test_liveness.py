@@ -1,0 +1,28 @@
+"""A daemon that replies with an error is running, but a failover does not wait for it."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from vswitchctl.cluster.liveness import is_daemon_running, is_daemon_working
+from vswitchctl.errors import ApplyError, Unreachable
+
+
+@pytest.mark.parametrize(
+    ("error", "is_running", "is_working"),
+    [
+        (None, True, True),
+        (ApplyError("netlink failed"), True, False),
+        (Unreachable("timed out"), False, False),
+    ],
+)
+def test_the_reply_decides_the_state(error: Exception | None, is_running: bool, is_working: bool) -> None:
+    def ask(*_: object) -> None:
+        if error is not None:
+            raise error
+
+    peers = SimpleNamespace(ask=ask)
+    assert is_daemon_running(peers, "hv2", timeout=1) is is_running
+    assert is_daemon_working(peers, "hv2") is is_working

@@ -1,0 +1,32 @@
+"""The daemon finds the background work of the features without naming them."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+from vswitchctl.feature import FEATURES_PACKAGE
+from vswitchctl.reconcile.announcer import AnnouncementSource, Announcer
+from vswitchctl.reconcile.feature_hooks import RuntimeContext, create_feature_workers
+from vswitchctl.worker import Worker
+
+
+def feature_subclasses(base: type) -> set[type]:
+    return {
+        subclass for subclass in base.__subclasses__() if subclass.__module__.startswith(FEATURES_PACKAGE)
+    }
+
+
+def test_the_hooks_create_every_worker_and_an_announcer_for_every_source() -> None:
+    subscribers = []
+    context = RuntimeContext(
+        loop=SimpleNamespace(host="hv1"),
+        store=SimpleNamespace(read=dict),
+        peers=None,
+        appctl=None,
+        record_event=print,
+        subscribe=subscribers.append,
+    )
+    created = [type(worker) for worker in create_feature_workers(context)]
+    assert set(created) >= feature_subclasses(Worker) > set()
+    assert created.count(Announcer) == len(feature_subclasses(AnnouncementSource)) > 0
+    assert subscribers

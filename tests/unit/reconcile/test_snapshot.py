@@ -1,0 +1,67 @@
+"""Workers read snapshots that do not change, and the facts that they submit reach the next pass."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from vswitchctl.compiler.compile import Compiler
+from vswitchctl.errors import Unreachable
+from vswitchctl.model.state.resources import ObservedOvs, OvsState, Owner
+from vswitchctl.pipeline.app import load_apps
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.reconcile.host_state import HostState, StatusReporter
+from vswitchctl.reconcile.loop import Loop
+from vswitchctl.reconcile.remote.switches import NoKernel, Unreported
+from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES, Fact
+
+INTERFACE = Owner("site", "interfaces/web:eth0")
+EMPTY_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
+
+
+def idle_loop(*reporters: StatusReporter) -> Loop:
+    state = HostState(NoKernel(), None, Compiler(load_apps()), lambda: False, status_reporters=reporters)
+    return Loop(Unreported(dict), state, openflow=None, query_timeout=0)
+
+
+def test_a_snapshot_does_not_see_later_changes() -> None:
+    loop = idle_loop()
+    before = loop.snapshot()
+    loop.submit(TRANSFERRED_ZONES, frozenset({7}))
+    loop.zones.flushed([(7, cookie(INTERFACE))])
+    after = loop.snapshot()
+    assert not before.fact(TRANSFERRED_ZONES) and not before.has_zone(7, INTERFACE)
+    assert after.fact(TRANSFERRED_ZONES) == {7} and after.has_zone(7, INTERFACE)
+    assert loop.preview.facts(EMPTY_SWITCH, loop.netlink.read()).carried == {7}
+
+
+def test_only_a_changed_fact_requests_a_pass(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop, fact, requests = idle_loop(), Fact("a number", 0), []
+    monkeypatch.setattr(loop, "mark", lambda: requests.append(loop.snapshot().fact(fact)))
+    for value in (0, 1, 1, 0):
+        loop.submit(fact, value)
+    assert requests == [1, 0]
+
+
+def test_a_status_reporter_turns_a_fact_into_a_status() -> None:
+    waiting = Fact("entities that a worker has not configured", {})
+    loop = idle_loop(lambda inputs: (waiting.value_in(inputs.facts), {}))
+    loop.submit(waiting, {INTERFACE: "not ready"})
+    desired = loop.preview.compile({}, EMPTY_SWITCH, loop.netlink.read(), planned="site")
+    assert desired.pending == {INTERFACE: "not ready"}
+
+
+def test_snapshots_and_facts_do_not_wait_for_a_busy_loop() -> None:
+    loop = idle_loop()
+
+    def work() -> None:
+        loop.submit(TRANSFERRED_ZONES, frozenset({7}))
+        assert loop.snapshot().fact(TRANSFERRED_ZONES) == {7}
+        with loop.try_pause(0) as is_paused:
+            assert not is_paused
+        with pytest.raises(Unreachable, match="is busy"), loop.paused():
+            pass
+
+    with ThreadPoolExecutor(1) as thread, loop.paused():
+        thread.submit(work).result(timeout=60)
