@@ -14,7 +14,7 @@ from fastapi import Depends, Request
 
 from vswitchctl.api.host import Host
 from vswitchctl.api.tenant_scope import TenantScope
-from vswitchctl.diagnostics.inventory.ports import ObservedService
+from vswitchctl.diagnostics.inventory.observed import ObservedService
 from vswitchctl.errors import Forbidden, InternalError
 from vswitchctl.model.views.tokens import Caller
 from vswitchctl.pki.tokens import TokenService

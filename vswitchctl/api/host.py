@@ -8,11 +8,11 @@ from collections.abc import Callable, Sequence
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.doctor.health import findings as health_findings
 from vswitchctl.diagnostics.doctor.protections import findings as protection_findings
-from vswitchctl.diagnostics.flows.answer import FlowService
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.health.assemble import create_health_checks
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
 from vswitchctl.diagnostics.inventory.mac_table import MacTableService
-from vswitchctl.diagnostics.inventory.ports import ObservedService
+from vswitchctl.diagnostics.inventory.observed import ObservedService
 from vswitchctl.diagnostics.inventory.protections import ProtectionService
 from vswitchctl.diagnostics.telemetry.collector import Collector
 from vswitchctl.diagnostics.telemetry.instruments import Instruments

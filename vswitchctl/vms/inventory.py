@@ -9,7 +9,7 @@ from itertools import chain
 
 from vswitchctl.compiler.vifs import vm_facts
 from vswitchctl.diagnostics.doctor.autostart import autostart_findings
-from vswitchctl.diagnostics.doctor.machines import findings
+from vswitchctl.diagnostics.doctor.vms import findings
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.libvirt.hooks import missing_hooks

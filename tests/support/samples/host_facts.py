@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vswitchctl.diagnostics.doctor.paths import needs_of
+from vswitchctl.diagnostics.doctor.mtu import needs_of
 from vswitchctl.model.state.host_facts import (
     BridgeFact,
     CertificateFact,

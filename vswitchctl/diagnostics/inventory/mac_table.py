@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
 
-from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.dump import FlowReads
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.drivers.openflow.observed import FlowDump
 from vswitchctl.errors import UserError
 from vswitchctl.model.flow import CountedFlow, Flow, table_id

@@ -7,8 +7,8 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 
-from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, since, top
 from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks
 from vswitchctl.errors import RetryableError, Unreachable

@@ -21,9 +21,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.tracing.entry import Sender, find_sender, sender_at
 from vswitchctl.diagnostics.tracing.live_filter import LiveFilter
 from vswitchctl.diagnostics.tracing.packet import Packet

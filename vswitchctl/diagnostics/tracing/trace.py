@@ -8,9 +8,9 @@ from dataclasses import replace
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers, headers_of, protocol_word
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.tracing.bridge_firewall import with_remark
 from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, state_of
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED

@@ -8,8 +8,8 @@ from ipaddress import IPv4Address
 from typing import NamedTuple
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.inventory.views import topology_view
 from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender

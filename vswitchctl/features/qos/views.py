@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Literal
 
-from vswitchctl.diagnostics.flows.answer import FlowService
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.inventory.nouns import declared_fields
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
 from vswitchctl.errors import ApplyError

@@ -15,7 +15,7 @@ from tests.support.samples.host_facts import BRIDGE, CERTIFICATE, healthy, store
 from tests.support.samples.nat_pool import POOL
 from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses
-from vswitchctl.diagnostics.doctor.paths import needs_of
+from vswitchctl.diagnostics.doctor.mtu import needs_of
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.host_facts import (
     BridgeFact,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.diagnostics.doctor.machines import findings
+from vswitchctl.diagnostics.doctor.vms import findings
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
