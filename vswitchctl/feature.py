@@ -13,7 +13,7 @@ of `Hooks`. A feature has only the files that it needs, and is not registered an
 | health.py  | Observe whether the feature works.     | diagnostics/health/feature_hooks.py    |
 | doctor.py  | Check the configuration of a host.     | diagnostics/doctor/feature_hooks.py    |
 | trace.py   | Explain the path of a packet.          | diagnostics/tracing/feature_hooks.py   |
-| metrics.py | Supply counters.                       | diagnostics/telemetry/feature_hooks.py |
+| metrics.py | Supply gauges and counters.            | diagnostics/telemetry/feature_hooks.py |
 
 An engine imports these files only when it first needs them. For example, `vswitchctl validate` does not
 import `runtime.py` and its drivers. docs/design/features.md explains the design.

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from vswitchctl.compiler.flow_limits import entity_flows, max_entity_flows
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict
 from vswitchctl.diagnostics.verification.outside import outside_changes
 from vswitchctl.diagnostics.verification.view import decided_by
-from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
@@ -174,7 +174,7 @@ def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: Desire
         replugged=tuple(sorted(replugged)),
         bridges=tuple(_flows(view, desired)),
         acls=tuple(_acls(old_topology, new.topology)),
-        most_flows=MOST_FLOWS,
+        most_flows=max_entity_flows("acls"),
         outside_gained=gained,
         outside_lost=lost,
     )
@@ -215,7 +215,7 @@ def _flows(view: PlanView, desired: DesiredState) -> Iterator[FlowBudget]:
 
 
 def _acls(old: Topology, new: Topology) -> Iterator[AclBudget]:
-    old_costs = {cost.name: cost.flows for cost in acl_costs(old)}
-    after = {cost.name: cost.flows for cost in acl_costs(new)}
-    for name in dict.fromkeys((*old_costs, *after)):
-        yield AclBudget(acl=name, before=old_costs.get(name, 0), after=after.get(name, 0))
+    before = entity_flows(old, "acls")
+    after = entity_flows(new, "acls")
+    for name in dict.fromkeys((*before, *after)):
+        yield AclBudget(acl=name, before=before.get(name, 0), after=after.get(name, 0))

@@ -1,0 +1,90 @@
+"""The diagnostic engines assemble the hooks of the features completely and in a fixed order."""
+
+from types import SimpleNamespace
+from typing import get_args
+
+from vswitchctl.diagnostics.doctor import list_checks
+from vswitchctl.diagnostics.health.assemble import create_health_checks
+from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.diagnostics.health.feature_hooks import HealthSources
+from vswitchctl.diagnostics.telemetry.fault_events import POLL_INTERVAL, FaultEvents
+from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks
+from vswitchctl.diagnostics.telemetry.instruments import Instruments
+from vswitchctl.diagnostics.telemetry.journal import Journal
+from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES
+from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
+from vswitchctl.errors import Unreachable
+from vswitchctl.feature import load_hooks
+from vswitchctl.model.views.events import EventKind, NewEvent
+from vswitchctl.model.views.health import PartKind
+from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.snapshot import Snapshot
+from vswitchctl.settings import Settings
+
+
+def test_each_kind_of_part_has_one_observer() -> None:
+    watchers: list[object] = []
+    loop = SimpleNamespace(snapshot=lambda: Snapshot(Pass()), watch=watchers.append)
+    sources = HealthSources(
+        settings=Settings,
+        loop=loop,
+        appctl=None,
+        peers=None,
+        read_intent=dict,
+        read_names=None,
+        mac_table=None,
+    )
+    monitor, _ = create_health_checks(sources, tuple)
+    kinds = [kind for observer in monitor._observers for kind in observer.kinds]
+    assert sorted(kinds) == sorted(get_args(PartKind))
+    assert " ".join(kinds) == (
+        "host switch uplink bond vlan tunnel gateway next-hop nat libvirt dhcp address-range "
+        "vm-interface vm-name"
+    )
+    assert [type(watcher).__name__ for watcher in watchers] == ["LacpNegotiations", "VmHistory"]
+
+
+def test_doctor_sorts_the_checks_of_features_among_its_own() -> None:
+    checks = list_checks()
+    areas = [check.run.__module__.removesuffix(".doctor").rpartition(".")[2] for check in checks]
+    assert " ".join(areas) == (
+        "processes switch database files certificates kernel mtu qos addresses bonds tunnels foreign "
+        "libvirt subnets dhcp dhcp"
+    )
+    covered = [area for area, check in zip(areas, checks, strict=True) if check.is_covered_by_health]
+    assert covered == ["bonds", "tunnels", "libvirt", "dhcp"]
+
+
+def test_no_table_belongs_to_two_stages_of_a_trace() -> None:
+    stages = [stage for hooks in load_hooks(TraceHooks).values() for stage in hooks.stages]
+    tables = [table.id for stage in stages for table in stage.tables]
+    assert len(tables) == len(set(tables)) > 0
+
+
+def test_each_metric_of_a_feature_is_declared_and_has_one_supplier() -> None:
+    names = [
+        family.name
+        for hooks in load_hooks(MetricsHooks).values()
+        for family in (*hooks.counters, *(gauge.family for gauge in hooks.gauges))
+    ]
+    assert len(names) == len(set(names)) > 0
+    assert set(names) <= {family.name for family in FAMILIES}
+
+
+def test_faults_are_recorded_once_when_all_detectors_have_replied() -> None:
+    journal, errors = Journal(), [Unreachable("the switch does not reply")]
+
+    def detect_first() -> Detection:
+        return Detection(events={("first",): NewEvent(EventKind.BPDU_SEEN, "first")})
+
+    def detect_second() -> Detection:
+        if errors:
+            raise errors.pop()
+        return Detection(events={("second",): NewEvent(EventKind.NAT_EXHAUSTED, "second")})
+
+    events = FaultEvents([detect_first, detect_second], journal, Instruments())
+    assert events.poll() == POLL_INTERVAL
+    assert not journal.after(0).events
+    events.poll()
+    events.poll()
+    assert [event.message for event in journal.after(0).events] == ["first", "second"]
