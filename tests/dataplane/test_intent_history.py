@@ -24,8 +24,10 @@ from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.history import DESTROYED_KEPT, GENERATIONS_KEPT
 from vswitchctl.intent.past import UNKNOWN
 from vswitchctl.intent.server import schema_path
+from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology, entities
+from vswitchctl.topology.change_set import document_change_set
 
 __all__ = ["connect"]
 
@@ -264,3 +266,13 @@ def test_a_history_that_an_older_version_wrote_past_begins_anew(connect: Open, s
     db.write_policy("l", acl("web", 80), fine)
     assert numbers(db, "l") == [5, 6]
     assert db.document("l", 5)[0] == lans("l")
+
+
+def test_any_change_set_can_be_written_and_rolled_back(connect: Open) -> None:
+    db = connect()
+    first = db.write(lans("l", "red"), {"networks/red": "l.yaml:3"})
+    topology, sources = lans("l", "blue", "red", bridge="br-new"), {"networks/blue": "l.yaml:3"}
+    db.write_entities(EntityWrite("l", lambda stored: document_change_set(stored, topology, sources)))
+    stored = connect().read()["l"]
+    assert (stored.topology, stored.sources, stored.tags) == (topology, sources, {"red": 1, "blue": 2})
+    assert db.document("l", 1) == (first.topology, first.sources)

@@ -1,0 +1,87 @@
+"""Every check is registered, and a registered check applies to every kind of write."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator
+from dataclasses import replace
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+import vswitchctl
+from tests.support.database.clients import acl
+from vswitchctl.errors import InvalidTopology
+from vswitchctl.feature import load_hooks
+from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.document.node_change import NodeDocument
+from vswitchctl.model.state.intent import PolicyChange, Stored
+from vswitchctl.model.topology import Topology
+from vswitchctl.planning.entity_changes import node_change, refuse_invalid_change
+from vswitchctl.topology.change_set import policy_change_set
+from vswitchctl.topology.checks.feature_hooks import CheckHooks
+from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.validate import all_checks, validate, validate_edit
+
+NODE = {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": {"network": "web"}}}
+SITE = Topology.model_validate(
+    {
+        "name": "site",
+        "tenants": {"red": {}},
+        "networks": {
+            "web": {"tenant": "red", "subnets": ["10.1.0.0/24"], "gateway": "10.1.0.1"},
+            "db": {"tenant": "red", "subnets": ["10.2.0.0/24"], "gateway": "10.2.0.1"},
+        },
+        "routers": {"core": {"tenant": "red", "networks": ["web", "db"]}},
+        "nodes": {"br": {"kind": "bridge"}, "web1": NODE},
+        "links": [{"ends": ["web1:eth0", "br"]}],
+    }
+)
+STORED = Stored(SITE, 1, {})
+
+
+def test_every_check_is_registered_once() -> None:
+    checks = all_checks()
+    registered = [*checks.layout, *checks.policy, *checks.tightened]
+    registered += [search for hooks in load_hooks(CheckHooks).values() for search in hooks.notes]
+    package = Path(vswitchctl.__file__).parent
+    written = set()
+    for file in (*package.glob("features/*/checks*.py"), *package.glob("topology/checks/[a-z]*.py")):
+        module = import_module(".".join(file.relative_to(package.parent).with_suffix("").parts))
+        for name, function in inspect.getmembers(module, inspect.isfunction):
+            types = list(function.__annotations__.values())
+            is_check = types[:-1] == ["Subject"] and "Issue" in types[-1]
+            finds_notes = types == ["Topology", "Mapping[str, str]", "Iterator[Finding]"]
+            is_helper = name.startswith("_") and file.read_text().count(f"{name}(") > 1
+            if function.__module__ == module.__name__ and (is_check or finds_notes) and not is_helper:
+                written.add(function)
+    assert written == set(registered), "list each check in HOOKS of the feature's checks.py"
+    assert len(registered) == len(written)
+
+
+def test_a_new_check_applies_to_files_policies_and_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    def reserved_names(subject: Subject) -> Iterator[Issue]:
+        for section in ("acls", "nodes"):
+            if "reserved" in getattr(subject.topology, section):
+                yield Issue((section, "reserved"), "the name is reserved")
+
+    checks = replace(all_checks(), policy=(*all_checks().policy, reserved_names))
+    monkeypatch.setattr(import_module("vswitchctl.topology.validate"), "all_checks", lambda: checks)
+    change = policy_change_set(SITE, acl("reserved", 80))
+    for findings in (validate(change.applied(SITE)), validate_edit(change.applied(SITE), SITE)):
+        assert "the name is reserved" in [finding.message for finding in findings]
+    with pytest.raises(InvalidTopology, match="the name is reserved"):
+        refuse_invalid_change(STORED, change)
+    with pytest.raises(InvalidTopology, match="the name is reserved"):
+        node_change(STORED, "reserved", NodeDocument.model_validate({"node": NODE}))
+
+
+def test_a_single_acl_cannot_deny_a_routed_peer_that_has_no_address() -> None:
+    rule = Rule.model_validate({"direction": "in", "action": "deny", "from": {"interface": "web1:eth0"}})
+    change = policy_change_set(SITE, PolicyChange("acls", "db", (rule,)))
+    with pytest.raises(InvalidTopology, match="cannot match routed packets"):
+        refuse_invalid_change(STORED, change)
+    # An earlier release may have stored such a rule. The rule must not block changes to other ACLs.
+    stored = Stored(change.applied(SITE), 2, {})
+    refuse_invalid_change(stored, policy_change_set(stored.topology, acl("other", 80)))
