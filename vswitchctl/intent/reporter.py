@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
@@ -11,10 +12,11 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.migrations import Departure, MigrationView
+from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
-RETRY_SECONDS = 1.0
+RETRY_INTERVAL = 1.0
 """Delay of a retry, after a failure that usually took the database's timeout already."""
 
 
@@ -27,14 +29,15 @@ class Reporter:
 
     def __init__(self, store: IntentDatabase) -> None:
         self._store = store
-        self._changed = threading.Condition()
-        self._to_say: dict[str, Callable[[], None]] = {"host registration": store.register}
-        self._said: dict[str, Callable[[], None]] = {}
+        self._lock = threading.Lock()
+        self._pending: dict[str, Callable[[], None]] = {"host registration": store.register}
+        self._written: dict[str, Callable[[], None]] = {}
         self._failed: frozenset[tuple[str, str, str]] | None = None
-        self._closed = False
-        self._thread = threading.Thread(target=self._run, name="intent-reports", daemon=True)
-        self._thread.start()
-        store.watch_reports(self._say_again)
+        self._last_error = ""
+        self._retry_time = 0.0
+        self._worker = Worker("intent-reports", self._write_next)
+        self._worker.start()
+        store.watch_reports(self._repeat_reports)
 
     def read(self) -> Intent:
         """See `IntentDatabase.read`."""
@@ -46,76 +49,73 @@ class Reporter:
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
         """See `IntentDatabase.report`; returns at once and raises nothing."""
-        self._say(f"topology/{topology}", partial(self._report, topology, generation, status, reason))
+        self._enqueue(f"topology/{topology}", partial(self._report, topology, generation, status, reason))
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
         """See `IntentDatabase.report_removed`; returns at once and raises nothing."""
-        self._say("removed topologies", partial(self._store.report_removed, there, failed))
+        self._enqueue("removed topologies", partial(self._store.report_removed, there, failed))
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
         """See `IntentDatabase.report_tunnels`; returns at once and raises nothing."""
         if failed != self._failed:
             self._failed = failed
-            self._say("tunnels", partial(self._store.report_tunnels, failed))
+            self._enqueue("tunnels", partial(self._store.report_tunnels, failed))
 
     def keep_migrations(self, came: tuple[MigrationView, ...], left: tuple[Departure, ...]) -> None:
         """See `IntentDatabase.keep_migrations`; returns at once and raises nothing."""
-        self._say("migrations", partial(self._store.keep_migrations, came, left))
+        self._enqueue("migrations", partial(self._store.keep_migrations, came, left))
 
     def close(self) -> None:
-        """End the thread after the report under way. The next daemon reports the rest."""
-        with self._changed:
-            self._closed = True
-            self._changed.notify()
-        self._thread.join()
+        """End the thread after the report in progress. The next daemon writes the remaining reports."""
+        self._worker.close()
 
-    def _say(self, about: str, write: Callable[[], None]) -> None:
-        with self._changed:
-            self._to_say[about] = write
-            self._changed.notify()
+    def _enqueue(self, subject: str, write: Callable[[], None]) -> None:
+        with self._lock:
+            self._pending[subject] = write
+        self._worker.wake()
 
-    def _say_again(self) -> None:
-        """Repeat all reports; unchanged rows are not written again."""
-        with self._changed:
-            self._to_say = self._said | self._to_say
-            self._changed.notify()
+    def _repeat_reports(self) -> None:
+        """Queue all reports again. Rows that the database still has are not rewritten."""
+        with self._lock:
+            self._pending = self._written | self._pending
+        self._worker.wake()
 
     def _report(self, topology: str, generation: int, status: str, reason: str) -> None:
         if topology in self._store.read():
             self._store.report(topology, generation, status, reason)
         else:
-            self._said.pop(f"topology/{topology}", None)
+            with self._lock:
+                self._written.pop(f"topology/{topology}", None)
 
-    def _run(self) -> None:
-        complaint = ""
-        while True:
-            with self._changed:
-                self._changed.wait_for(lambda: self._to_say or self._closed)
-                if self._closed:
-                    return
-                about, write = self._to_say.popitem()
-                self._said[about] = write
-            try:
-                write()
-                complaint = ""
-            except VswitchctlError as error:
-                if complaint != str(error):
-                    complaint = str(error)
-                    topology = about.partition("topology/")[2]
-                    LOG.warning(
-                        (
-                            "other hosts cannot see this host's status, because the report '%s' could not "
-                            "be written to the intent database: %s"
-                        ),
-                        about,
-                        error,
-                        extra={"topology": topology},
-                    )
-                if error.retryable:
-                    self._try_again(about, write)
+    def _write_next(self) -> float | None:
+        """Write one pending report, and return the seconds until the next run."""
+        if (delay := self._retry_time - time.monotonic()) > 0:
+            return delay
+        with self._lock:
+            if not self._pending:
+                return None
+            subject, write = self._pending.popitem()
+            self._written[subject] = write
+        try:
+            write()
+            self._last_error = ""
+        except VswitchctlError as error:
+            self._log_once(subject, error)
+            if error.retryable:
+                self._retry_time = time.monotonic() + RETRY_INTERVAL
+                with self._lock:
+                    self._pending.setdefault(subject, write)  # A newer report replaces the failed report.
+        return 0.0
 
-    def _try_again(self, about: str, write: Callable[[], None]) -> None:
-        """Retry after a delay, unless there is a newer report."""
-        with self._changed:
-            self._to_say.setdefault(about, write)
-            self._changed.wait_for(lambda: self._closed, RETRY_SECONDS)
+    def _log_once(self, subject: str, error: VswitchctlError) -> None:
+        if self._last_error != str(error):
+            self._last_error = str(error)
+            LOG.warning(
+                (
+                    "other hosts cannot see this host's status, because the report '%s' could not "
+                    "be written to the intent database: %s"
+                ),
+                subject,
+                error,
+                extra={"topology": subject.partition("topology/")[2]},
+            )
