@@ -18,7 +18,7 @@ from vswitchctl.cluster.faults import Fault, faults
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
-from vswitchctl.intent.database import TIMEOUT_SECONDS
+from vswitchctl.intent.client import TIMEOUT_SECONDS
 from vswitchctl.intent.server import DATABASE
 from vswitchctl.settings import Settings
 
