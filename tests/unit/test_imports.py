@@ -8,7 +8,7 @@ import sys
 import pytest
 
 TOPOLOGIES = {"networkx", "vswitchctl.model.topology", "vswitchctl.topology"}
-UNUSED = {"eventlet", "dns", "pyroute2.ndb", "pyroute2.iproute"}
+UNUSED = {"eventlet", "dns"}
 """What libraries of ours import where it is installed, or only offer."""
 
 
@@ -17,12 +17,23 @@ UNUSED = {"eventlet", "dns", "pyroute2.ndb", "pyroute2.iproute"}
     [
         (
             "vswitchctl.drivers.processes.supervisor_process",
-            {*TOPOLOGIES, *UNUSED, "asyncio", "cryptography", "httpx", "os_ken", "ovsdbapp", "typer", "yaml"},
+            {
+                *TOPOLOGIES,
+                *UNUSED,
+                "asyncio",
+                "cryptography",
+                "httpx",
+                "os_ken",
+                "ovsdbapp",
+                "pyroute2",
+                "typer",
+                "yaml",
+            },
         ),
         ("vswitchctl.drivers.dnsmasq.keeper", {*TOPOLOGIES, *UNUSED, "pydantic", "typer", "yaml"}),
         (
             "vswitchctl.cli.common.client",
-            {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "pydantic", "yaml"},
+            {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "pydantic", "pyroute2", "yaml"},
         ),
         ("vswitchctl.topology.loading.node_file, vswitchctl.topology.loading.policy_file", {"networkx"}),
         ("vswitchctl.cli, vswitchctl.daemon.main", {*UNUSED, "cryptography", "fastapi"}),

@@ -2,10 +2,6 @@
 
 import sys
 
-from vswitchctl.drivers.without_init import without_init
-
 # `ovs.poller` imports eventlet, with dnspython 250 ms and 20 MB, where os-ken has installed it, only to check
 # whether it is in use. It is not. None: there is no such module.
 sys.modules.setdefault("eventlet", None)  # type: ignore[arg-type]
-
-without_init("pyroute2")  # it has an API for every family of netlink: 100 ms and 8 MB

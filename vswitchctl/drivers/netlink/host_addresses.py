@@ -4,7 +4,7 @@ The kernel needs no downtime for that: an address may be on two devices, so it i
 and connections keep their local address all the time (TCP looks its route up anew).
 
 pyroute2 decodes and encodes the addresses. The attributes of a route are copied as bytes, because pyroute2
-cannot encode every metric and encapsulation that the kernel reports.
+drops the values of attributes that it does not know, such as the metric `fastopen_no_cookie`.
 """
 
 from __future__ import annotations

@@ -7,15 +7,19 @@ import json
 import logging
 import socket
 from collections.abc import Collection, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
 from pyroute2 import IPRoute, NetlinkError
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
+from pyroute2.netlink.rtnl import RTM_GETLINK
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP, ifinfmsg
 
+from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.pyroute2_calls import (
     call_iproute,
+    decode_reply,
+    encode_request,
     to_os_error,
 )
 from vswitchctl.model.state.link_state import LinkState
@@ -27,7 +31,9 @@ def read_link_states(names: Collection[str]) -> dict[str, LinkState]:
     """Read the state of devices from the kernel, without a cache and without a lock."""
     if not names:
         return {}
-    return call_iproute(lambda iproute: {name: _read_state(iproute, name) for name in names})
+    # The health checks call this function for each uplink and topology, and opening an IPRoute takes 3 ms.
+    with closing(Channel(0)) as channel:
+        return {name: _read_state(channel, name) for name in names}
 
 
 def set_mtus(mtus: Mapping[str, int]) -> dict[str, str]:
@@ -51,11 +57,12 @@ def _set_links(settings: Mapping[str, Mapping[str, Any]]) -> dict[str, OSError]:
     return call_iproute(set_all) if settings else {}
 
 
-def _read_state(iproute: IPRoute, name: str) -> LinkState:
+def _read_state(channel: Channel, name: str) -> LinkState:
     try:
-        flags = iproute.link("get", ifname=name)[0]["flags"]
-    except NetlinkError as error:
-        if error.code not in (errno.ENODEV, errno.ERANGE):  # ERANGE means that the name is too long.
+        request = encode_request(ifinfmsg, RTM_GETLINK, {"index": channel.index(name)}, {})
+        flags = decode_reply(ifinfmsg, channel.ask(request))["flags"]
+    except OSError as error:
+        if error.errno != errno.ENODEV:
             raise
         return LinkState.MISSING
     if not flags & IFF_UP:

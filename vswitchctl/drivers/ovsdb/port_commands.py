@@ -33,9 +33,9 @@ class DeletePortCommand(ChangeCommand):
     """Deletes a managed port. A port that libvirt created returns to its former bridge instead."""
 
     def write(self, rows: RowIndex, key: PortKey) -> None:
-        row, bridge = rows.ports.get(key.name, (None, None))
-        if row is None or bridge is None or bridge is not rows.bridges.get(key.bridge):
+        if key.name not in rows.ports or rows.ports[key.name][1] is not rows.bridges.get(key.bridge):
             return
+        row, bridge = rows.ports[key.name]
         self.require_owned(row, f"port '{key.name}'")
         remaining = {
             name: other for name, other in rows.bridges.items() if name not in rows.bridges_to_delete

@@ -1,8 +1,9 @@
-"""JSON-RPC for ovs' Idl with the standard library's JSON parser.
+"""Mends three defects in the JSON-RPC connection of the library `ovs`.
 
-ovs' own is a character loop in Python where its C extension is not built: a topology of 1,000 interfaces is a
-megabyte of rows, 0.7 s there and 0.02 s here. It also loses a multi-byte character that two reads split, and
-encodes all that is left to send again for every piece that the socket takes.
+- The library loses a multi-byte character if two reads split it.
+- The library encodes all unsent text again whenever the socket accepts a part of it.
+- Without its C extension, the library parses JSON one character at a time in Python. The megabyte of rows for
+  1,000 interfaces takes 0.7 s in that parser, and 0.02 s in the parser of the standard library.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""poll(2) for ovs' Poller: its select(2) fails for file descriptors above 1023, and a daemon has many."""
+"""Mends a defect of the library `ovs`: its Poller uses select(2), which fails for descriptors above 1023."""
 
 from __future__ import annotations
 

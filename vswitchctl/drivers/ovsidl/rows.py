@@ -1,8 +1,10 @@
-"""Rows of ovs' Idl that cost less to receive and to read, and hold the same.
+"""Replaces the rows of the library `ovs` with rows that are faster to receive, read and write.
 
-For each value that is read, ovs' own makes a list of it, of that its own types again, and then the value: a
-transaction may have changed it. For each row that comes it makes, and compares, the default of every column.
-Here a row is looked at when it is first read: most of those that this daemon wrote itself never are.
+The library converts a value three times whenever it is read, and builds the default of every column for each
+row that it receives. These rows store plain Python values, and are parsed only when they are first read.
+
+This module depends on internals of `ovs`, so pyproject.toml gives the library an upper bound. Without the
+module, writing and reading 10,000 ports takes about 1.7 times the processor time.
 """
 
 from __future__ import annotations
