@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.switch.instances import HostNamespace, run
 from tests.support.traffic.linux_lan import Lan
-from vswitchctl.diagnostics.verification.probe_traffic import Ask, Heard, asks, probe_traffic
+from vswitchctl.diagnostics.verification.probe_traffic import ProbeReplies, ProbeRequest, asks, probe_traffic
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 from vswitchctl.topology.queries.traffic_classes import TCP, UDP, Traffic, kinds_of_traffic
@@ -35,7 +35,9 @@ def make_lan(host_ns: HostNamespace) -> Iterator[Callable[..., Lan]]:
         yield make
 
 
-def probed(lan: Lan, *pairs: tuple[str, str], timeout: float = 8.0) -> tuple[dict[Ask, list[str]], Heard]:
+def probed(
+    lan: Lan, *pairs: tuple[str, str], timeout: float = 8.0
+) -> tuple[dict[ProbeRequest, list[str]], ProbeReplies]:
     kinds = (*(one for one in kinds_of_traffic(lan.topology) if one.name == "icmp"), *KINDS)
     packets = asks(lan.topology, [(lan.end(a), lan.end(b), kind) for a, b in pairs for kind in kinds])
     assert len({ask.traffic for ask in packets}) == 6

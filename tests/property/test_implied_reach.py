@@ -13,7 +13,7 @@ from tests.support.simulation.implied_reach import reaches
 from tests.support.simulation.policies import document
 from tests.support.simulation.strategies import topologies
 from vswitchctl.compiler.wiring import compile_wiring
-from vswitchctl.diagnostics.verification.expected_matrix import Implied, Why
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Why
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 
@@ -24,7 +24,7 @@ FEW, MANY = (
 
 
 def differences(topology: Topology, counts: Counter[bool]) -> list[tuple[str, str, str, bool]]:
-    implied, found = Implied(topology), []
+    implied, found = ExpectedMatrix(topology), []
     wired = compile_wiring(topology, Facts()).netlink
     for source, to in implied.pairs():
         for traffic, verdict in zip(implied.traffic, implied.verdicts(source, to), strict=True):
@@ -58,7 +58,7 @@ def test_both_verdicts_are_common() -> None:
 @given(topologies(acls=True, routers=True))
 def test_endpoints_of_one_class_have_the_verdicts_of_any_of_them(topology: Topology) -> None:
     """What is worked out once for a class is what each of its members would have by itself."""
-    implied = Implied(topology)
+    implied = ExpectedMatrix(topology)
     for source, to in implied.pairs():
         alone = implied._pair(implied.endpoints[source], implied.endpoints[to])
         assert implied.verdicts(source, to) == alone
@@ -67,7 +67,7 @@ def test_endpoints_of_one_class_have_the_verdicts_of_any_of_them(topology: Topol
 @MANY
 @given(topologies(acls=True, routers=True))
 def test_tenants_that_no_router_connects_reach_each_other_with_nothing(topology: Topology) -> None:
-    implied = Implied(topology)
+    implied = ExpectedMatrix(topology)
     for source, to in implied.pairs():
         a, b = implied.endpoints[source], implied.endpoints[to]
         joined = any({a.network, b.network} <= set(router.networks) for router in topology.routers.values())
@@ -146,7 +146,7 @@ def test_hosts_and_routers_decide_in_every_way() -> None:
     """Else the test above would hold of too little."""
     met = set()
     for seed in range(60):
-        implied = Implied(routed_document(Random(seed)))
+        implied = ExpectedMatrix(routed_document(Random(seed)))
         for pair in implied.pairs():
             networks = {implied.endpoints[end].network for end in pair}
             met.update((verdict.why, len(networks)) for verdict in implied.verdicts(*pair))

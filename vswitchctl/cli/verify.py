@@ -135,11 +135,11 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 
 def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
     from vswitchctl.cli.verify_probe import probe_differences
-    from vswitchctl.diagnostics.verification.expected_matrix import Implied, ends_of
+    from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, ends_of
     from vswitchctl.topology.queries.vm_references import parse_reference
 
     topology = client.topology(view.topology).document
-    implied = Implied(topology)
+    implied = ExpectedMatrix(topology)
     # Skip names of the form NETWORK/DOMAIN. VMs take no part in probes, and only the daemon can resolve such
     # a name.
     sources, targets = (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict, in_words
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, in_words
 from vswitchctl.diagnostics.verification.probe import observe
-from vswitchctl.diagnostics.verification.probe_traffic import Ask, Heard, asks, probe_traffic
+from vswitchctl.diagnostics.verification.probe_traffic import ProbeReplies, ProbeRequest, asks, probe_traffic
 from vswitchctl.diagnostics.verification.sample import SampledPacket, chosen
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def probe_differences(
-    implied: Implied, sources: Sequence[str], targets: Sequence[str], limit: int
+    implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
     """Of endpoints of namespaces only: nothing sends or answers probes inside a guest.
 
@@ -93,17 +93,20 @@ def _not_probed(topology: Topology, absent: Collection[str]) -> str:
     )
 
 
-def _is_allowed_ping(implied: Implied, packet: SampledPacket) -> bool:
+def _is_allowed_ping(implied: ExpectedMatrix, packet: SampledPacket) -> bool:
     is_ping = implied.traffic[packet.traffic].protocol in (ICMP, ICMPV6)
     return is_ping and implied.verdicts(packet.source, packet.to)[packet.traffic].reaches
 
 
-def _verdict(implied: Implied, ask: Ask, to: str, number: Mapping[Traffic, int]) -> Verdict:
+def _verdict(implied: ExpectedMatrix, ask: ProbeRequest, to: str, number: Mapping[Traffic, int]) -> Verdict:
     return implied.verdicts(ask.source, to)[number[ask.traffic]]
 
 
 def _by_packets(
-    implied: Implied, packets: Mapping[Ask, Sequence[str]], heard: Heard, number: Mapping[Traffic, int]
+    implied: ExpectedMatrix,
+    packets: Mapping[ProbeRequest, Sequence[str]],
+    heard: ProbeReplies,
+    number: Mapping[Traffic, int],
 ) -> Iterator[DifferenceView]:
     for ask, ends in packets.items():
         answered = heard.answered.get(ask, set())
@@ -120,7 +123,7 @@ def _by_packets(
 
 
 def _by_frames(
-    implied: Implied, asking: Sequence[str], asked: Sequence[str], absent: Collection[str]
+    implied: ExpectedMatrix, asking: Sequence[str], asked: Sequence[str], absent: Collection[str]
 ) -> Iterator[DifferenceView]:
     frame = len(implied.traffic) - 1
     pairs: dict[Pair, bool] = {
@@ -144,7 +147,7 @@ def _by_frames(
             yield _view(implied, SampledPacket(*pair, frame), found)
 
 
-def _view(implied: Implied, question: SampledPacket, found: str) -> DifferenceView:
+def _view(implied: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
     verdict = implied.verdicts(question.source, question.to)[question.traffic]
     source, to = implied.endpoints[question.source], implied.endpoints[question.to]
     return DifferenceView(

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
 
 from vswitchctl.compiler.compile import compile_topology, provisional
-from vswitchctl.diagnostics.doctor.switch import LEAST
+from vswitchctl.diagnostics.doctor.switch import MIN_OVS_VERSION
 from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
 from vswitchctl.model.document.placement import RemoteSwitch, remote_switches
@@ -137,8 +137,8 @@ def _refuse_incapable(
     known: it has had flows before; those that it refuses are reported on their entities after the apply.
     """
     version = re.match(r"(\d+)\.(\d+)", there.ovs.version)
-    if version is not None and (int(version[1]), int(version[2])) < LEAST:
-        wanted = ".".join(map(str, LEAST))
+    if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:
+        wanted = ".".join(map(str, MIN_OVS_VERSION))
         raise Conflict(
             (
                 f"switch {place} runs Open vSwitch {version[0]}, but the flows of vswitchctl need version "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vswitchctl.diagnostics.doctor.mtu import needs_of
+from vswitchctl.diagnostics.doctor.mtu import required_mtus
 from vswitchctl.model.state.host_facts import (
     BridgeFact,
     CertificateFact,
@@ -74,7 +74,7 @@ def healthy() -> HostFacts:
             {"net.ipv4.conf.all.rp_filter": "2"}, (5, 100),
         ),
         intent={"t": stored(document)},
-        mtus={need.device: need.mtu for need in needs_of(document)},
+        mtus={need.device: need.mtu for need in required_mtus(document)},
         libvirt={"qemu:///system": "no such socket"},
         certificates=(CERTIFICATE,),
     )  # fmt: skip

@@ -23,7 +23,14 @@ from tests.support.traffic.reachability import (
     ip_targets,
     judge,
 )
-from vswitchctl.diagnostics.verification.probe import QUIET, RETRY, TIMEOUT, observe, received, unless_not_now
+from vswitchctl.diagnostics.verification.probe import (
+    RETRY,
+    SILENCE_TIMEOUT,
+    TIMEOUT,
+    ignore_transient_errors,
+    observe,
+    received,
+)
 from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
 from vswitchctl.drivers.netns import enter
 from vswitchctl.model.topology import Namespace, Topology
@@ -40,7 +47,7 @@ def probe(
     topology: Topology,
     expected: frozenset[Pair] | None = None,
     *,
-    quiet: float = QUIET / 2,
+    quiet: float = SILENCE_TIMEOUT / 2,
     timeout: float = TIMEOUT,
 ) -> Matrix:
     """Frames, then UDP: each takes `quiet` seconds where all that is expected arrives, else `timeout`.
@@ -112,7 +119,7 @@ class _Exchange:
                     self._converse(key.data, data, peer)
 
     def _send(self, end: tuple[str, Family], kind: bytes, number: int, to: tuple[Any, ...]) -> None:
-        with unless_not_now():
+        with ignore_transient_errors():
             self._sockets[end].sendto(_HEADER.pack(self._nonce, kind, number) + end[0].encode(), to)
 
     def _converse(self, end: tuple[str, Family], data: bytes, peer: tuple[Any, ...]) -> None:

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from tests.support.api.served_api import DEADLINE, Served, http_client
-from vswitchctl.diagnostics.telemetry.journal import KEPT
+from vswitchctl.diagnostics.telemetry.journal import MAX_EVENTS
 from vswitchctl.model.views.events import EventKind, NewEvent
 
 
@@ -135,7 +135,7 @@ def test_a_follower_that_does_not_read_is_told_what_it_lost(api: Served) -> None
         slow.sendall(b"GET /api/v1/events HTTP/1.1\r\nHost: x\r\n\r\n")
         assert slow.recv(15) == b"HTTP/1.1 200 OK"
         for _ in range(6):
-            journal.record(*[plugged()] * (KEPT // 2))
+            journal.record(*[plugged()] * (MAX_EVENTS // 2))
             # What the daemon answers between shows that it goes on, and lets it send what it can.
             assert api.http.get("/topologies").json() == []
         text, end = b"", f'"number":{journal.last},'.encode()

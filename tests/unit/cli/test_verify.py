@@ -11,7 +11,7 @@ from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, document
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.verify_text import isolation_lines
-from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.intent import Stored
@@ -37,7 +37,7 @@ WRONG = DifferenceView(
 
 def view(*differences: DifferenceView, isolation: IsolationView = HOLDS, beyond: int = 0) -> VerifyView:
     stored = Stored(pair(rule(protocol="tcp", ports=[80])), 3, {}, {"interfaces/a:eth0": "web.yaml:4"})
-    implied = Implied(stored.topology)
+    implied = ExpectedMatrix(stored.topology)
     groups, cells, traffic = matrix_views(stored, implied, list(implied.endpoints), list(implied.endpoints))
     why = (f"{beyond} packets: on host 'hv2': it is silent",) if beyond else ()
     proof = ProofView(asked=8 - beyond, of=8, traces=20, beyond=beyond, unproven=why)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.samples.acl_lan import lan
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.diagnostics.telemetry.derive_events import MOST, derive_events, folded
+from vswitchctl.diagnostics.telemetry.derive_events import MAX_EVENTS_PER_KIND, coalesce_events, derive_events
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.model.flow import cookie
@@ -161,17 +161,18 @@ def test_a_topology_is_told_once_it_is_read_back_and_once_it_is_gone() -> None:
 
 
 def test_many_of_a_kind_at_once_are_one_event_that_counts() -> None:
-    many = tuple(NewEvent(EventKind.PORT_PLUGGED, f"port {n}", "t") for n in range(MOST + 1))
+    many = tuple(NewEvent(EventKind.PORT_PLUGGED, f"port {n}", "t") for n in range(MAX_EVENTS_PER_KIND + 1))
     one = NewEvent(EventKind.BRIDGE_MADE, "a bridge", "t")
-    first, second = folded((*many, one))
-    assert (first.kind, first.fields, second) == ("port.plugged", {"count": MOST + 1}, one)
+    first, second = coalesce_events((*many, one))
+    assert (first.kind, first.fields, second) == ("port.plugged", {"count": MAX_EVENTS_PER_KIND + 1}, one)
     assert (
-        first.message == f"{MOST + 1} events of this kind occurred at once, and the first event was: port 0"
+        first.message
+        == f"{MAX_EVENTS_PER_KIND + 1} events of this kind occurred at once, and the first event was: port 0"
     )
-    assert folded(many[:MOST]) == many[:MOST]
+    assert coalesce_events(many[:MAX_EVENTS_PER_KIND]) == many[:MAX_EVENTS_PER_KIND]
     journal = Journal()
     journal.record(first)
-    assert journal.counts() == {EventKind.PORT_PLUGGED: MOST + 1}
+    assert journal.counts() == {EventKind.PORT_PLUGGED: MAX_EVENTS_PER_KIND + 1}
 
 
 def domain(state: str, uuid: str = "u") -> Domain:

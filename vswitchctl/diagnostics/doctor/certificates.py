@@ -11,7 +11,7 @@ from vswitchctl.plurals import counted
 
 DAY = 86400
 
-SOON = 30
+EXPIRY_WARNING_DAYS = 30
 """Days: a monthly check finds it in time."""
 
 _finding = partial(FindingView, area="certificates", check="certificates")
@@ -80,7 +80,7 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
     days = days_left(certificate, now)
     if days < 0:
         yield "error", f"expired {counted(-days, 'day')} ago", renew
-    elif days < SOON:
+    elif days < EXPIRY_WARNING_DAYS:
         yield "warning", f"expires in {counted(days, 'day')}", renew
     if certificate.key is False:
         yield (

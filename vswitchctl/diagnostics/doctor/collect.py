@@ -59,7 +59,7 @@ from vswitchctl.reconcile.rehearsal import refused_flows
 from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
 
-SECONDS = scaled(3.0)
+DATABASE_TIMEOUT = scaled(3.0)
 """Timeout for a database."""
 
 
@@ -198,7 +198,7 @@ def _alone(settings: Settings, stack: ExitStack) -> FactSources:
 
     def intent() -> Intent:
         store = IntentDatabase(
-            settings.intent_remote, host=settings.host, timeout=SECONDS, pki_dir=settings.pki_dir
+            settings.intent_remote, host=settings.host, timeout=DATABASE_TIMEOUT, pki_dir=settings.pki_dir
         )
         stack.callback(store.close)
         return store.read()
@@ -212,7 +212,7 @@ def _alone(settings: Settings, stack: ExitStack) -> FactSources:
         return drivers[0]
 
     def ovs() -> ObservedOvs:
-        driver = OvsdbDriver(settings.ovs_remote, timeout=SECONDS)
+        driver = OvsdbDriver(settings.ovs_remote, timeout=DATABASE_TIMEOUT)
         stack.callback(driver.close)
         return driver.read()
 
@@ -294,7 +294,7 @@ def database_facts(settings: Settings) -> DatabaseFacts:
     remote = settings.intent_remote
     wanted = json.loads(schema_path().read_text(encoding="utf-8"))["version"]
     try:
-        cluster = Cluster(settings, SECONDS).status()
+        cluster = Cluster(settings, DATABASE_TIMEOUT).status()
     except (VswitchctlError, OSError) as error:
         message = error.message if isinstance(error, VswitchctlError) else str(error)
         remedy = error.remedy if isinstance(error, VswitchctlError) else ""

@@ -10,7 +10,7 @@ from vswitchctl.drivers.processes.database_file import numbers
 from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
-LARGE = 512 * 2**20
+LARGE_DATABASE_BYTES = 512 * 2**20
 """Bytes of a database file. 10,000 endpoints take 3 MiB; ovsdb-server(1) drops old transactions by itself."""
 
 _finding = partial(FindingView, area="database")
@@ -30,7 +30,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         if not any(fault.level == "error" for fault in wrong):
             yield _schema(database)
     for file in facts.files:
-        if file.kind == "database" and file.size > LARGE:
+        if file.kind == "database" and file.size > LARGE_DATABASE_BYTES:
             yield _finding(
                 check="size",
                 level="warning",

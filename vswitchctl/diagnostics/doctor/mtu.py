@@ -21,7 +21,7 @@ _finding = partial(FindingView, area="paths")
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class RequiredMtu:
     """A device that has to carry so many octets. entity: what it belongs to."""
 
     device: Device
@@ -37,7 +37,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     fine = True
     for _, stored in sorted(facts.intent.items()):
         wide = [*_wide_interfaces(stored), *_wide_guests(stored, facts.nics)]
-        needs = [need for need in needs_of(stored.topology) if need.device in facts.mtus]
+        needs = [need for need in required_mtus(stored.topology) if need.device in facts.mtus]
         small = [need for need in needs if facts.mtus[need.device] < need.mtu]
         looked += len(needs)
         fine = fine and not small and not wide
@@ -52,7 +52,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def needs_of(topology: Topology) -> Iterator[Need]:
+def required_mtus(topology: Topology) -> Iterator[RequiredMtu]:
     """Every device on the paths of each network, and what it has to carry."""
     networks = networks_of_links(topology)
     wiring = compile_wiring(topology, Facts()).netlink
@@ -60,16 +60,16 @@ def needs_of(topology: Topology) -> Iterator[Need]:
         name = veth.owner.entity.removeprefix("links/")
         for end in (veth.a, veth.b):
             carried = tuple(sorted(networks.get(name, ())))
-            yield Need((end.namespace, end.name), end.mtu, veth.owner.entity, carried)
+            yield RequiredMtu((end.namespace, end.name), end.mtu, veth.owner.entity, carried)
     for name, node in topology.nodes.items():
         if isinstance(node, LinuxBridge):
             mtu = topology.networks[node.network].mtu
-            yield Need(("", name), mtu, f"nodes/{name}", (node.network,))
+            yield RequiredMtu(("", name), mtu, f"nodes/{name}", (node.network,))
         elif isinstance(node, Uplink):
             carried = tuple(dict.fromkeys((*([node.network] if node.network else []), *node.trunk)))
             mtu = max((topology.networks[network].mtu for network in carried), default=0)
             for device in node.interfaces:
-                yield Need(("", device), mtu, f"nodes/{name}", carried)
+                yield RequiredMtu(("", device), mtu, f"nodes/{name}", carried)
 
 
 def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
@@ -86,7 +86,7 @@ def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
     return networks
 
 
-def _too_small(stored: Stored, need: Need, mtu: int) -> FindingView:
+def _too_small(stored: Stored, need: RequiredMtu, mtu: int) -> FindingView:
     namespace, device = need.device
     location = f"{device} in namespace {namespace}" if namespace else device
     enter = f"ip -n {namespace}" if namespace else "ip"

@@ -11,7 +11,7 @@ from vswitchctl.model.state.host_facts import HostFacts, SwitchFacts
 from vswitchctl.model.views.doctor import Area, FindingView
 from vswitchctl.plurals import counted
 
-LEAST = (3, 1)
+MIN_OVS_VERSION = (3, 1)
 """The oldest Open vSwitch that vswitchctl is made for."""
 
 MANY, TOO_MANY = 0.8, 0.95
@@ -52,7 +52,7 @@ def _vswitchd(switch: SwitchFacts) -> FindingView:
 
 def _version(switch: SwitchFacts) -> FindingView:
     numbers = re.match(r"(\d+)\.(\d+)", switch.version)
-    wanted = ".".join(map(str, LEAST))
+    wanted = ".".join(map(str, MIN_OVS_VERSION))
     if numbers is None:
         return _finding(
             check="version",
@@ -60,7 +60,7 @@ def _version(switch: SwitchFacts) -> FindingView:
             found="the database does not contain the version of Open vSwitch",
             remedy="start ovs-vswitchd once",
         )
-    if (int(numbers[1]), int(numbers[2])) < LEAST:
+    if (int(numbers[1]), int(numbers[2])) < MIN_OVS_VERSION:
         return _finding(
             check="version",
             level="error",

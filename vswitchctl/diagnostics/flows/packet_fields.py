@@ -13,7 +13,7 @@ from vswitchctl.pipeline.registers import REGISTERS
 Headers = dict[str, str]
 """Fields by one name each ('nw_src', never 'ip_src'), protocols' words with ''."""
 
-LONGEST = 4096
+MAX_TEXT_LENGTH = 4096
 """Characters; all fields that there are take half of it."""
 
 _SIX = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
@@ -40,10 +40,10 @@ def port_apart(text: str) -> tuple[str, str]:
 
     Raises UserError where the text is too long for a packet's headers.
     """
-    if len(text) > LONGEST:
+    if len(text) > MAX_TEXT_LENGTH:
         raise UserError(
             f"the description of the packet headers is too long ({len(text)} characters)",
-            f"use at most {LONGEST} characters",
+            f"use at most {MAX_TEXT_LENGTH} characters",
         )
     words = [word.strip() for word in text.split(",")]
     ports = [word.partition("=")[2] for word in words if word.startswith("in_port=")]

@@ -19,7 +19,7 @@ from vswitchctl.model.flow import FlowKey, FlowValue, priority, table_id
 from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
 
-Wants = Mapping[int, tuple[int, int]]
+FieldMatches = Mapping[int, tuple[int, int]]
 """Field, as in `KnownFields` -> value and mask."""
 
 _FULL = {header & ~0x1FF: one.full for one in FIELDS.values() for header in (one.header, one.action_header)}
@@ -34,7 +34,7 @@ class _Clause(NamedTuple):
     number: int
     of: int
     priority: int
-    wants: Wants
+    wants: FieldMatches
 
 
 def hits(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
@@ -71,7 +71,7 @@ class _Before:
     def __init__(self) -> None:
         self._tables = defaultdict[int, dict[tuple[tuple[int, int], ...], dict[tuple[int, ...], int]]](dict)
 
-    def add(self, key: FlowKey, wants: Wants) -> None:
+    def add(self, key: FlowKey, wants: FieldMatches) -> None:
         fields = sorted(wants.items())
         shape = tuple((field, mask) for field, (_, mask) in fields)
         highest = self._tables[table_id(key)].setdefault(shape, {})
@@ -91,7 +91,7 @@ class _Before:
         return False
 
 
-def _all_met(clauses: Iterable[_Clause], level: int, wants: Wants) -> bool:
+def _all_met(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
     """Whether a packet with these wants certainly meets a flow of each condition, at this priority."""
     met = {
         clause_flow.number: clause_flow.of
@@ -101,7 +101,7 @@ def _all_met(clauses: Iterable[_Clause], level: int, wants: Wants) -> bool:
     return bool(met) and len(met) == next(iter(met.values()))
 
 
-def _wants(key: FlowKey) -> Wants:
+def _wants(key: FlowKey) -> FieldMatches:
     """All that a flow matches on."""
     wants = {}
     for field, value, mask in oxm_fields(key[3:]):
@@ -109,7 +109,7 @@ def _wants(key: FlowKey) -> Wants:
     return wants
 
 
-def _unknown(wants: Wants, certain: Mapping[int, int]) -> Wants:
+def _unknown(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
     """The part of a match that the known fields of the packet leave open."""
     open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}

@@ -33,7 +33,7 @@ Drift = Literal["", "missing", "differs", "stale"]
 FlowTest = Callable[[FlowKey, bytes], bool]
 """Whether a flow, as key and value, is selected."""
 
-MOST_WORDS = 4096
+MAX_CACHED_TEXTS = 4096
 """Maximum number of texts cached while a query is answered."""
 
 _OWNER = cookies.without_rule((1 << 64) - 1)
@@ -335,7 +335,7 @@ class FlowViewer:
         """Actions in words, cached: many flows do the same."""
         key = bridge, actions
         if key not in self._words:
-            if len(self._words) >= MOST_WORDS:
+            if len(self._words) >= MAX_CACHED_TEXTS:
                 self._words.clear()
             self._words[key] = action_words(actions, self._bridges[bridge])
         return self._words[key]

@@ -18,16 +18,16 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.reconcile.drift import Drift, find_drift, healed
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges
 
-MOST = 100
+MAX_EVENTS_PER_KIND = 100
 """Maximum events of one kind and topology in a pass; more are coalesced into one, with their number."""
 
-Open = Mapping[Owner, Drift]
+OpenDrift = Mapping[Owner, Drift]
 """Open drift: by entity, until it is seen as declared again."""
 
 
 def derive_events(
-    before: Pass, after: Pass, pass_changes: PassChanges, drifted: Open
-) -> tuple[tuple[NewEvent, ...], Open]:
+    before: Pass, after: Pass, pass_changes: PassChanges, drifted: OpenDrift
+) -> tuple[tuple[NewEvent, ...], OpenDrift]:
     """Events of a pass, and the drift that is still open after it."""
     drift = find_drift(before, after, pass_changes)
     still = {**drifted, **{event.owner: event for event in drift}}
@@ -41,12 +41,12 @@ def derive_events(
         *_topologies(before.outcomes, after),
     )
     adrift = {event.owner: event for event in still.values() if event not in well} if still else still
-    return folded(events), adrift
+    return coalesce_events(events), adrift
 
 
-def folded(events: tuple[NewEvent, ...]) -> tuple[NewEvent, ...]:
-    """Coalesce events of one kind and topology into one where there are more than MOST."""
-    if len(events) <= MOST:
+def coalesce_events(events: tuple[NewEvent, ...]) -> tuple[NewEvent, ...]:
+    """Coalesce events of one kind and topology into one where there are more than MAX_EVENTS_PER_KIND."""
+    if len(events) <= MAX_EVENTS_PER_KIND:
         return events
     counts = Counter((event.kind, event.topology) for event in events)
     return tuple(_folded(events, counts))
@@ -56,7 +56,7 @@ def _folded(events: Iterable[NewEvent], counts: Mapping[tuple[EventKind, str], i
     reported: set[tuple[EventKind, str]] = set()
     for event in events:
         which = event.kind, event.topology
-        if counts[which] <= MOST:
+        if counts[which] <= MAX_EVENTS_PER_KIND:
             yield event
         elif which not in reported:
             reported.add(which)

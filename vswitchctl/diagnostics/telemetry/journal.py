@@ -21,10 +21,10 @@ from typing import Any
 from vswitchctl.fair_queue import FairQueue
 from vswitchctl.model.views.events import EventFilter, EventKind, EventView, NewEvent
 
-KEPT = 10_000
+MAX_EVENTS = 10_000
 """Maximum number of events, about 10 MB; the oldest go first."""
 
-KEPT_OF_ACLS = 1000
+MAX_ACL_LINES = 1000
 """Maximum lines of ACL logs, kept apart: a flood of logged packets pushes out no other events."""
 
 BATCH = 256
@@ -107,7 +107,7 @@ class _FairRing(_Ring):
 class Journal:
     """Thread-safe; `record` does no I/O and never waits for subscribers."""
 
-    def __init__(self, kept: int = KEPT, kept_of_acls: int = KEPT_OF_ACLS) -> None:
+    def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
         """Tells the numbers of this start of the daemon from those of another."""
         self._acls, self._others = _FairRing(kept_of_acls), _Ring(kept)

@@ -17,7 +17,7 @@ from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.reconcile.handle import LoopHandle
 
-FRESH = 1.0
+CACHE_INTERVAL = 1.0
 """Seconds for which a reading is cached."""
 
 
@@ -53,7 +53,7 @@ class CounterReads:
     def _counts(self, bridge: str, not_before: float) -> BridgeCounts | RetryableError:
         """With the bridge's lock held: callers that waited for a read in flight share its result."""
         last = self._last.get(bridge)
-        if last is not None and last[0] >= max(not_before, self._clock() - FRESH):
+        if last is not None and last[0] >= max(not_before, self._clock() - CACHE_INTERVAL):
             return last[1]
         self.reads += 1
         result: BridgeCounts | RetryableError

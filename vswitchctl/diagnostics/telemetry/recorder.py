@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from vswitchctl.diagnostics.telemetry.derive_events import Open, derive_events
+from vswitchctl.diagnostics.telemetry.derive_events import OpenDrift, derive_events
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.model.state.resources import ObservedOvs, OvsPortSpec, PortKey
 from vswitchctl.model.views.events import EventKind, NewEvent
@@ -19,7 +19,7 @@ class Recorder(Watcher):
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
         self._last = Pass()
-        self._drifted: Open = {}
+        self._drifted: OpenDrift = {}
         self._down: set[PortKey] = set()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:

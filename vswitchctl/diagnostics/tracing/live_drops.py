@@ -50,13 +50,13 @@ from vswitchctl.reconcile.handle import LoopHandle
 INTERVAL = 1.0
 """Minimum seconds between two dumps of the cache."""
 
-SHARE = 0.1
+MAX_TIME_SHARE = 0.1
 """Maximum share of ovs-vswitchd's time for dumps."""
 
-MOST_FLOWS = 20_000
+MAX_FLOWS = 20_000
 """Maximum size of a cache that is dumped whole: 0.4 s of ovs-vswitchd, and 10 MB of text."""
 
-MOST_TRACES = 50
+MAX_TRACES = 50
 """Maximum number at a time: the busiest kinds of packets are shown, the rest is counted."""
 
 _COPY = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
@@ -113,17 +113,17 @@ class LiveService:
                     flows += look.new(kind, self._dump(kind, selection, look), began)
                 finally:
                     ended = time.monotonic()
-                    self._rested = ended + (ended - began) * (1 / SHARE - 1)
+                    self._rested = ended + (ended - began) * (1 / MAX_TIME_SHARE - 1)
         return sorted(flows, key=lambda one: -one.packets)
 
     def _dump(self, kind: str, selection: LiveFilter, look: PreviousDump) -> Iterator[Megaflow]:
         size = parse_sizes(self._appctl("upcall/show")).get(kind, 0)
-        large = size > MOST_FLOWS
+        large = size > MAX_FLOWS
         if large and not selection.narrow:
             raise UserError(
                 (
                     f"the '{kind}' datapath has {size} cached flows, but a live trace can read at most "
-                    f"{MOST_FLOWS} flows at once"
+                    f"{MAX_FLOWS} flows at once"
                 ),
                 (
                     "trace fewer packets: specify the sending endpoint as the argument FROM, and add the "
@@ -144,7 +144,7 @@ class LiveService:
         shown: list[DroppedPacket] = []
         left_out = traces = 0
         for growth in grown:
-            if traces >= MOST_TRACES:
+            if traces >= MAX_TRACES:
                 left_out += 1
                 continue
             sender = look.place(names, growth, self._ports)

@@ -18,13 +18,13 @@ from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, loo
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.translations import (
-    ADDRESSED,
+    TRANSLATED_FIELDS,
     TRANSLATED_TABLES,
     Translation,
-    asked_for,
-    of_entry,
+    entry_translation,
+    flow_translation,
+    reply_translation,
     translated,
-    undone,
 )
 from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
 from vswitchctl.diagnostics.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
@@ -57,17 +57,17 @@ Cross = Callable[[str], HostNames]
 Command = tuple[str, ...]
 """A command to ovs-vswitchd with its arguments."""
 
-MOST_TRACES = 256
+MAX_TRACES = 256
 """Maximum for one packet. A flood of two hundred ports with conntrack each takes as many."""
 
 VID_PRESENT = 0x1000
 """OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8."""
 
 
-Remembered = Mapping[int, tuple[str, int]]
+ZoneStates = Mapping[int, tuple[str, int]]
 
 
-def of_answer(walk: Walk) -> dict[int, tuple[str, int]]:
+def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
     """Zone -> state and mark in conntrack of the reply to a packet with this path."""
     return {
         lookup.zone: (
@@ -99,7 +99,7 @@ class Walker:
         appctl: AppctlOf,
         names: HostNames,
         packet: Packet,
-        remembered: Remembered,
+        remembered: ZoneStates,
         told: GivenConnection | None = None,
         cross: Cross | None = None,
         translations: Sequence[Translation] = (),
@@ -130,7 +130,7 @@ class Walker:
         """As `from_port`, for batches: yields each trace's command, and is sent its output."""
         fields = {**self._packet.fields, "in_port": str(port)}
         self._todo.append(_Todo(bridge, flow_text(fields), None, -1))
-        for _ in range(MOST_TRACES):
+        for _ in range(MAX_TRACES):
             if not self._todo:
                 break
             todo = self._todo.popleft()
@@ -303,7 +303,7 @@ class Walker:
         tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
         if fork.table in TRANSLATED_TABLES:
             # Open vSwitch simulates NAT by itself, though never of a reply: begin with the packet before it.
-            fields |= {name: text for name, text in self._packet.fields.items() if name in ADDRESSED}
+            fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:
                 self._walk.translations.append(translation._replace(step=offset + fork.step))
@@ -317,11 +317,11 @@ class Walker:
 
     def _translation(self, fork: Fork, zone: int, fields: dict[str, str], offset: int) -> Translation | None:
         """NAT of the packet: of the connection that it is of, else as the flow has it for a new one."""
-        if (reply := undone(self._translations, fields, zone)) is not None:
+        if (reply := reply_translation(self._translations, fields, zone)) is not None:
             return reply
         entries = () if self._translations else self._dumped(fork, zone)
-        known = (of_entry(line, fields, zone) for line in entries)
-        new = asked_for(self._walk.steps[offset + fork.step].actions, fields, zone)
+        known = (entry_translation(line, fields, zone) for line in entries)
+        new = flow_translation(self._walk.steps[offset + fork.step].actions, fields, zone)
         return next(filter(None, known), new)
 
     def _conntrack(self, fork: Fork, zone: int) -> ConntrackLookup:

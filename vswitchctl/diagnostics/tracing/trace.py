@@ -31,7 +31,7 @@ from vswitchctl.diagnostics.tracing.packet import (
     group_mac,
     in_network,
 )
-from vswitchctl.diagnostics.tracing.path import Appctl, Walker, of_answer
+from vswitchctl.diagnostics.tracing.path import Appctl, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
@@ -204,7 +204,7 @@ def _way(
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
-    remembered, translations = (of_answer(answered), answered.translations) if answered else ({}, ())
+    remembered, translations = (reply_states(answered), answered.translations) if answered else ({}, ())
     walker = Walker(hosts.appctl, hosts.names, packet, remembered, told, cross, translations)
     walk = walker.from_port(source.bridge, source.port)
     judge = Judge(hosts.names, hosts.owners)

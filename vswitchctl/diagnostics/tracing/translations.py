@@ -17,7 +17,7 @@ TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
 _NAT = re.compile(r"nat\((src|dst)=([\d.]+)(?:-[\d.]+)?(?::(\d+))?")
 _SIDE = re.compile(r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+)(?:,sport=(\d+),dport=(\d+))?")
 _PORTED = ("tcp", "udp", "sctp")
-ADDRESSED = frozenset(f"{kind}_{side}" for kind in ("nw", *_PORTED) for side in ("src", "dst"))
+TRANSLATED_FIELDS = frozenset(f"{kind}_{side}" for kind in ("nw", *_PORTED) for side in ("src", "dst"))
 """The fields that a translation may change."""
 
 
@@ -59,7 +59,7 @@ def _end(fields: dict[str, str], side: str) -> tuple[str, str]:
     return fields.get(f"nw_{side}", ""), port
 
 
-def asked_for(actions: Iterable[str], fields: dict[str, str], zone: int) -> Translation | None:
+def flow_translation(actions: Iterable[str], fields: dict[str, str], zone: int) -> Translation | None:
     """The translation that a flow gives to a new connection: of a pool its first address."""
     found = _NAT.search(" ".join(actions))
     if found is None:
@@ -69,7 +69,7 @@ def asked_for(actions: Iterable[str], fields: dict[str, str], zone: int) -> Tran
     return Translation(zone, side, before, (address, port or before[1]), is_new=True)
 
 
-def undone(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Translation | None:
+def reply_translation(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Translation | None:
     """The translation of a reply: the reverse of one that the first packet was given, the last one first."""
     for one in reversed(done):
         side = "dst" if one.side == "src" else "src"
@@ -79,7 +79,7 @@ def undone(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Tr
     return None
 
 
-def of_entry(line: str, fields: dict[str, str], zone: int) -> Translation | None:
+def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translation | None:
     """That of a connection in conntrack, by a line of dpctl/dump-conntrack; None of another one's."""
     sides = {side: ends for side, *ends in _SIDE.findall(line)}
     source, destination = _end(fields, "src"), _end(fields, "dst")

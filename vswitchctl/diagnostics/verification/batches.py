@@ -8,7 +8,7 @@ from typing import TypeVar
 from vswitchctl.diagnostics.tracing.path import Command
 from vswitchctl.errors import UserError
 
-AT_ONCE = 256
+MAX_CONCURRENT_TRACES = 256
 """At most this many packets are traced at the same time, on one connection to ovs-vswitchd."""
 
 R = TypeVar("R")
@@ -17,7 +17,7 @@ Following = Generator[Command, str, R]
 """A generator that yields commands, receives the output of each command, and returns a result."""
 
 
-def together(
+def trace_in_batches(
     following: Iterable[Following[R]],
     many: Callable[[Sequence[Command]], list[str | UserError]],
     refused: Callable[[UserError], None],
@@ -30,7 +30,7 @@ def together(
     active: list[tuple[Following[R], Command]] = []
     has_more = True
     while has_more or active:
-        while has_more and len(active) < AT_ONCE:
+        while has_more and len(active) < MAX_CONCURRENT_TRACES:
             started = next(waiting, None)
             has_more = started is not None
             if started is not None:

@@ -77,7 +77,7 @@ class EndpointClass:
         return self.members[0]
 
 
-class Implied:
+class ExpectedMatrix:
     """The matrix. Verdicts are computed on demand and cached, for each pair of classes."""
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
@@ -367,7 +367,7 @@ def in_words(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> st
     return sentences[verdict.why]
 
 
-def ends_of(implied: Implied, text: str | None) -> list[str]:
+def ends_of(implied: ExpectedMatrix, text: str | None) -> list[str]:
     """Return the endpoints of a name: an endpoint, a node, a network, a tenant or `NETWORK/DOMAIN`.
 
     The function raises NotFound if the name stands for no endpoint.

@@ -32,7 +32,7 @@ def answers_of(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
     )
 
 
-class Beyond(UserError):
+class HostUnavailable(UserError):
     """The path leads to another machine, which cannot be asked. `fault` is set if that host is down."""
 
     fault: HealthView | None = None
@@ -50,7 +50,7 @@ class Switches:
         self._hosts = hosts
         self._commands = commands
         self._places = {node: place or stored.home for node, place in placement(stored.topology).items()}
-        self._silent: dict[str, Beyond] = {}
+        self._silent: dict[str, HostUnavailable] = {}
         nodes = {place: node for node, place in self._places.items()}
         with ThreadPoolExecutor(AT_ONCE) as threads:
             list(threads.map(partial(self._meet, stored), nodes, nodes.values()))
@@ -67,7 +67,7 @@ class Switches:
     def _meet(self, stored: Stored, host: str, node: str) -> None:
         if is_switch(host):
             reason = f"cannot trace packets on remote switch {host}, because it has no vswitchctl daemon"
-            self._silent[host] = Beyond(reason)
+            self._silent[host] = HostUnavailable(reason)
             return
         try:
             self._hosts.cross(stored, node)
@@ -106,6 +106,6 @@ class Switches:
         return [self._silent[host]] * len(commands)
 
     def _fail(self, host: str, error: UserError | Unreachable) -> None:
-        self._silent[host] = Beyond(f"on host '{host}': {error.message}", error.remedy)
+        self._silent[host] = HostUnavailable(f"on host '{host}': {error.message}", error.remedy)
         if isinstance(error, HostDown):
             self._silent[host].fault = error.fault

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.flow_limits import entity_flows, max_entity_flows
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict
 from vswitchctl.diagnostics.verification.outside import outside_changes
 from vswitchctl.diagnostics.verification.view import decided_by
 from vswitchctl.model.state.intent import Intent, Stored
@@ -50,8 +50,8 @@ class Impact:
     """traffic: the kinds that the rules of both topologies tell apart. lines: the most pairs first."""
 
     traffic: tuple[Traffic, ...]
-    old: Implied
-    new: Implied
+    old: ExpectedMatrix
+    new: ExpectedMatrix
     lines: tuple[Line, ...]
 
     def count(self, *, gained: bool) -> int:
@@ -73,7 +73,7 @@ class Impact:
 def impact(old: Topology, new: Topology) -> Impact:
     """The change from one topology to another; one without nodes stands for none."""
     traffic = kinds_of_traffic(old, new)
-    old_matrix, after = Implied(old, traffic), Implied(new, traffic)
+    old_matrix, after = ExpectedMatrix(old, traffic), ExpectedMatrix(new, traffic)
     joint = joint_classes(old_matrix, after)
     by_reason: dict[Reason, Line] = {}
     for a, sources in joint.items():
@@ -91,7 +91,7 @@ def impact(old: Topology, new: Topology) -> Impact:
     return Impact(traffic, old_matrix, after, tuple(lines))
 
 
-def joint_classes(old: Implied, new: Implied) -> dict[JointClass, list[PlacedEndpoint]]:
+def joint_classes(old: ExpectedMatrix, new: ExpectedMatrix) -> dict[JointClass, list[PlacedEndpoint]]:
     """Group the endpoints that are treated alike both before and after the change."""
     classes: dict[JointClass, list[PlacedEndpoint]] = {}
     for end in dict.fromkeys((*old.endpoints, *new.endpoints)):
@@ -101,8 +101,8 @@ def joint_classes(old: Implied, new: Implied) -> dict[JointClass, list[PlacedEnd
 
 
 def _lines(
-    old: Implied,
-    new: Implied,
+    old: ExpectedMatrix,
+    new: ExpectedMatrix,
     a: tuple[JointClass, list[PlacedEndpoint]],
     b: tuple[JointClass, list[PlacedEndpoint]],
 ) -> Iterator[Line]:
@@ -128,7 +128,7 @@ def _lines(
 
 
 def _verdicts(
-    implied: Implied, a: int | None, b: int | None, source: PlacedEndpoint, to: PlacedEndpoint
+    implied: ExpectedMatrix, a: int | None, b: int | None, source: PlacedEndpoint, to: PlacedEndpoint
 ) -> tuple[Verdict, ...] | None:
     return None if a is None or b is None else implied.verdicts(source.end, to.end)
 
@@ -147,7 +147,7 @@ def _by_node(endpoints: Iterable[PlacedEndpoint]) -> Mapping[str, int]:
     return count_by_node
 
 
-MOST_LINES = 20
+MAX_LINES = 20
 
 PLUGS = ("port", "veth", "tap")
 
@@ -162,7 +162,7 @@ def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: Desire
     """view, desired: of the plan, without its impact."""
     old_topology = old.topology if old is not None else Topology(name=new.topology.name)
     changes = impact(old_topology, new.topology)
-    lines = tuple(_line(changes, line, old or new, new) for line in changes.lines[:MOST_LINES])
+    lines = tuple(_line(changes, line, old or new, new) for line in changes.lines[:MAX_LINES])
     gained, lost = outside_changes(old, new)
     replugged = {c.entity for c in view.changes if c.kind in PLUGS and c.action != "add"}
     return ImpactView(
@@ -198,7 +198,9 @@ def _line(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
     )
 
 
-def _words(implied: Implied, stored: Stored, line: Line, verdict: Verdict | None) -> tuple[str, str | None]:
+def _words(
+    implied: ExpectedMatrix, stored: Stored, line: Line, verdict: Verdict | None
+) -> tuple[str, str | None]:
     if verdict is None:
         removed = line.source if line.source not in implied.endpoints else line.to
         return f"endpoint {removed} does not exist", None

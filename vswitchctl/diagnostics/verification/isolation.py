@@ -9,7 +9,7 @@ from itertools import permutations
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.view import line_of
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge
@@ -25,7 +25,7 @@ class Isolation:
     """Every traced packet counts, whatever it was traced for."""
 
     stored: Stored
-    implied: Implied
+    implied: ExpectedMatrix
     judge: Judge
     _followed: dict[str, int] = field(default_factory=dict)
     _lost: dict[str, int] = field(default_factory=dict)

@@ -22,7 +22,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.time_scale import scaled
 
-QUIET = 1.0
+SILENCE_TIMEOUT = 1.0
 """Seconds to wait for a packet that should not come; on one host one takes less than a millisecond.
 
 No time limit: on a machine that is many times slower it is long enough, too.
@@ -42,7 +42,7 @@ BUFFER = 1 << 20
 _HEADER, _NAME = 14, 26
 """Octets of an Ethernet header, and with the nonce behind it; the sender's name follows."""
 
-NOT_NOW = {
+TRANSIENT_ERRORS = {
     errno.EAGAIN,
     errno.ENOBUFS,
     errno.ENETUNREACH,
@@ -60,7 +60,7 @@ def observe(
     complete: Callable[[Observations], bool],
     *,
     absent: Collection[str] = (),
-    quiet: float = QUIET,
+    quiet: float = SILENCE_TIMEOUT,
     timeout: float = TIMEOUT,
 ) -> Observations:
     """Return the frames that the endpoints receive from each other. The topology must be applied.
@@ -138,7 +138,7 @@ class _Exchange:
         own = self._macs[end]
         for mac in {BROADCAST, *self._macs.values()} - {own}:
             frame = mac + own + ETHERTYPE.to_bytes(2, "big") + self._nonce + end.encode() + b"\0"
-            with unless_not_now():
+            with ignore_transient_errors():
                 self._sockets[end].send(frame.ljust(MIN_FRAME, b"\0"))
 
     def _hear(self, end: str, frame: bytes) -> None:
@@ -153,15 +153,15 @@ def received(sock: socket.socket) -> Iterator[tuple[bytes, tuple[Any, ...]]]:
         try:
             yield sock.recvfrom(2048)
         except OSError as error:
-            if error.errno not in NOT_NOW:
+            if error.errno not in TRANSIENT_ERRORS:
                 raise
             return
 
 
 @contextmanager
-def unless_not_now() -> Iterator[None]:
+def ignore_transient_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno not in NOT_NOW:
+        if error.errno not in TRANSIENT_ERRORS:
             raise

@@ -20,7 +20,14 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.probe import NOT_NOW, QUIET, RETRY, TIMEOUT, received, unless_not_now
+from vswitchctl.diagnostics.verification.probe import (
+    RETRY,
+    SILENCE_TIMEOUT,
+    TIMEOUT,
+    TRANSIENT_ERRORS,
+    ignore_transient_errors,
+    received,
+)
 from vswitchctl.diagnostics.verification.reachability import Family, first_addresses
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
@@ -48,11 +55,11 @@ _HEADER = struct.Struct("!4s8sI")
 """Magic, the run's nonce, number of the question."""
 _MAGIC = b"vswt"
 
-ASKED = (ICMP, ICMPV6, TCP, UDP)
+PROBE_PROTOCOLS = (ICMP, ICMPV6, TCP, UDP)
 """Protocols that the probe can send."""
 
 
-class Ask(NamedTuple):
+class ProbeRequest(NamedTuple):
     """A query of an endpoint to an address: any endpoint that has it may answer."""
 
     source: str
@@ -61,33 +68,35 @@ class Ask(NamedTuple):
 
 
 @dataclass
-class Heard:
+class ProbeReplies:
     """answered: endpoints that answered. unasked: why some could not be asked."""
 
-    answered: dict[Ask, set[str]] = field(default_factory=dict)
-    unasked: dict[Ask, str] = field(default_factory=dict)
+    answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
+    unasked: dict[ProbeRequest, str] = field(default_factory=dict)
 
 
-def asks(topology: Topology, questions: Iterable[tuple[str, str, Traffic]]) -> dict[Ask, list[str]]:
+def asks(topology: Topology, questions: Iterable[tuple[str, str, Traffic]]) -> dict[ProbeRequest, list[str]]:
     """Each packet once -> its targets: several where tenants have the same addresses."""
     endpoints = topology.endpoints()
-    targets_by_packet: dict[Ask, list[str]] = {}
+    targets_by_packet: dict[ProbeRequest, list[str]] = {}
     for source, to, traffic in questions:
         families = {int(v): text for v, text in first_addresses(endpoints[to]).items()}
         if traffic.version and traffic.version in families:
-            targets_by_packet.setdefault(Ask(source, families[traffic.version], traffic), []).append(to)
+            targets_by_packet.setdefault(ProbeRequest(source, families[traffic.version], traffic), []).append(
+                to
+            )
     return targets_by_packet
 
 
 def probe_traffic(
     topology: Topology,
-    questions: Mapping[Ask, Iterable[str]],
-    wanted: Mapping[Ask, Iterable[str]],
+    questions: Mapping[ProbeRequest, Iterable[str]],
+    wanted: Mapping[ProbeRequest, Iterable[str]],
     *,
     absent: Collection[str] = (),
-    quiet: float = QUIET,
+    quiet: float = SILENCE_TIMEOUT,
     timeout: float = TIMEOUT,
-) -> Heard:
+) -> ProbeReplies:
     """Ask all at once. Takes `quiet` seconds where all that is wanted answers, else `timeout`.
 
     The namespaces in `absent` are on other hosts. A target in such a namespace counts as having replied if an
@@ -128,11 +137,11 @@ class _Exchange:
     def __init__(
         self,
         topology: Topology,
-        questions: Mapping[Ask, Iterable[str]],
+        questions: Mapping[ProbeRequest, Iterable[str]],
         absent: Collection[str],
         stack: ExitStack,
     ) -> None:
-        self.heard = Heard()
+        self.heard = ProbeReplies()
         self._asks = list(questions)
         self._nonce = secrets.token_bytes(8)
         self._ident = secrets.randbelow(1 << 16)
@@ -163,7 +172,7 @@ class _Exchange:
         idents: dict[str, list[int]] = {}
         for number, ask in enumerate(self._asks):
             idents.setdefault(ask.source, []).append(number)
-            if ask.traffic.protocol not in ASKED:
+            if ask.traffic.protocol not in PROBE_PROTOCOLS:
                 self.heard.unasked[ask] = (
                     f"the probe cannot send traffic of type '{ask.traffic.name}' through a socket"
                 )
@@ -224,7 +233,7 @@ class _Exchange:
         """Ask what is not answered yet, then serve what comes in for `seconds`."""
         for number, ask in enumerate(self._asks):
             if ask not in self.heard.answered and ask not in self.heard.unasked:
-                with unless_not_now():
+                with ignore_transient_errors():
                     self._send(number, ask)
         end_of_round = time.monotonic() + seconds
         while (remaining := end_of_round - time.monotonic()) > 0:
@@ -232,7 +241,7 @@ class _Exchange:
                 take, end, version = key.data
                 take(key.fileobj, end, version)
 
-    def _send(self, number: int, ask: Ask) -> None:
+    def _send(self, number: int, ask: ProbeRequest) -> None:
         traffic, data = ask.traffic, _HEADER.pack(_MAGIC, self._nonce, number)
         if traffic.protocol == TCP:
             self._connect(number, ask)
@@ -242,7 +251,7 @@ class _Exchange:
             sock = self._senders[ask.source, traffic.version, ECHO[traffic.version]]
             sock.sendto(echo_request(traffic.version, self._ident, number & 0xFFFF, data), (ask.address, 0))
 
-    def _connect(self, number: int, ask: Ask) -> None:
+    def _connect(self, number: int, ask: ProbeRequest) -> None:
         """Once; again where it could not begin yet. The kernel retransmits what is lost."""
         sock = self._connects.get(number)
         if sock is None:
@@ -251,7 +260,7 @@ class _Exchange:
         if code in (0, errno.EINPROGRESS):
             del self._connects[number]
             self._selector.register(sock, selectors.EVENT_READ, (self._told, number, 0))
-        elif code not in NOT_NOW:
+        elif code not in TRANSIENT_ERRORS:
             self.heard.unasked[ask] = (
                 f"endpoint {ask.source} cannot connect to address {ask.address}: {errno.errorcode[code]}"
             )
@@ -274,17 +283,17 @@ class _Exchange:
             try:
                 sock, _ = listener.accept()
             except OSError as error:
-                if error.errno not in NOT_NOW:
+                if error.errno not in TRANSIENT_ERRORS:
                     raise
                 return
             self._stack.enter_context(sock)  # the asking end closes it
-            with unless_not_now():
+            with ignore_transient_errors():
                 sock.send(_HEADER.pack(_MAGIC, self._nonce, 0) + end.encode())
 
     def _serve(self, sock: socket.socket, end: str, _version: int) -> None:
         for data, peer in received(sock):
             if (parsed := self._parse(data)) is not None:
-                with unless_not_now():
+                with ignore_transient_errors():
                     sock.sendto(_HEADER.pack(_MAGIC, self._nonce, parsed[0]) + end.encode(), peer)
 
     def _answer(self, sock: socket.socket, _end: str, _version: int) -> None:

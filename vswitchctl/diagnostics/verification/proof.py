@@ -16,20 +16,25 @@ from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import answer_mac
-from vswitchctl.diagnostics.tracing.path import Command, Walker, of_answer
+from vswitchctl.diagnostics.tracing.path import Command, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assumptions import assumptions
-from vswitchctl.diagnostics.verification.batches import Following, together
+from vswitchctl.diagnostics.verification.batches import Following, trace_in_batches
 from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
-from vswitchctl.diagnostics.verification.expected_matrix import Implied, deciding_entity, ends_of, in_words
-from vswitchctl.diagnostics.verification.hosts import Beyond, Switches
+from vswitchctl.diagnostics.verification.expected_matrix import (
+    ExpectedMatrix,
+    deciding_entity,
+    ends_of,
+    in_words,
+)
+from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
 from vswitchctl.diagnostics.verification.outside import OutsideWay, outside_view, outside_ways
 from vswitchctl.diagnostics.verification.packets import (
     APART,
-    Sent,
+    SentPacket,
     first_packet,
     floods,
     incoming_packet,
@@ -63,7 +68,7 @@ PROGRESS = 200
 
 SHOWN_UNPROVEN = 20
 
-MOST_OUTSIDE = 500
+MAX_OUTSIDE_PATHS = 500
 """Maximum number of ways out and in that are traced."""
 
 
@@ -78,7 +83,7 @@ class _Found(NamedTuple):
     delivered: bool
     said: Decision
     walk: Walk
-    packet: Sent
+    packet: SentPacket
     loss: Loss | None = None
 
 
@@ -116,7 +121,7 @@ class VerifyService:
             self._flows.names(), last.desired.cookies, self._commands, self._peers, self._whole, faults
         )
         stored = hosts.topology(request.topology)
-        implied = Implied(stored.topology)
+        implied = ExpectedMatrix(stored.topology)
         sources, targets = ends_of(implied, request.source), ends_of(implied, request.to)
         sample = chosen(implied, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
@@ -151,7 +156,7 @@ class VerifyService:
 class _Proof:
     """One run. Every packet is traced to its end, and counts for isolation, whatever it was sent for."""
 
-    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: Implied) -> None:
+    def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: ExpectedMatrix) -> None:
         self._hosts = hosts
         self._switches = switches
         self._stored = stored
@@ -182,7 +187,7 @@ class _Proof:
         self.isolation.begin(sources, targets)
         total = len(todo)
         yield VerifyProgress(done=0, total=total)
-        for _ in together(todo, self._many, self._refused):
+        for _ in trace_in_batches(todo, self._many, self._refused):
             self.done += 1
             if self.done % PROGRESS == 0:
                 yield VerifyProgress(done=self.done, total=total)
@@ -192,12 +197,13 @@ class _Proof:
         """Ways between these endpoints and outer networks, as many as are traced."""
         found = outside_ways(self._stored.topology)
         self.outside = [way for way in found if way.end in (targets if way.incoming else sources)]
-        if len(self.outside) > MOST_OUTSIDE:
+        if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
-                f"the verify command checks at most {MOST_OUTSIDE} NAT paths, inbound and outbound together"
+                f"the verify command checks at most {MAX_OUTSIDE_PATHS} NAT paths, inbound and "
+                "outbound together"
             )
-            self._unproven[reason] = len(self.outside) - MOST_OUTSIDE
-        return self.outside[:MOST_OUTSIDE]
+            self._unproven[reason] = len(self.outside) - MAX_OUTSIDE_PATHS
+        return self.outside[:MAX_OUTSIDE_PATHS]
 
     def _outside(self, way: OutsideWay) -> Following[bool]:
         """Compare a packet out or in with what the file says. Raises UserError where another host decides."""
@@ -244,7 +250,7 @@ class _Proof:
         """Count a pair as blocked if its path leads to a host that is down."""
         try:
             return (yield from following)
-        except Beyond as error:
+        except HostUnavailable as error:
             if error.fault is not None:
                 self.blocked.add(error.fault, *pair)
             raise
@@ -293,7 +299,7 @@ class _Proof:
         """Count a packet that cannot be traced on another machine: it may reach any tenant."""
         try:
             return (yield from following)
-        except Beyond:
+        except HostUnavailable:
             self._beyond += questions
             self.isolation.lose(source)
             raise
@@ -316,7 +322,7 @@ class _Proof:
         for packet in floods(source):
             try:
                 yield from self._follow(source, None, packet)
-            except Beyond as error:
+            except HostUnavailable as error:
                 beyond = error
         if beyond is not None:
             raise beyond
@@ -348,7 +354,9 @@ class _Proof:
             self.blocked.add(outcome.loss.fault, question.source, question.to)
         return True
 
-    def _there_and_back(self, source: Sender, to: Sender, packet: Sent, one_way: bool) -> Following[_Found]:
+    def _there_and_back(
+        self, source: Sender, to: Sender, packet: SentPacket, one_way: bool
+    ) -> Following[_Found]:
         forth = yield from self._way(source, to, packet)
         if not forth.delivered or one_way:
             return forth
@@ -362,7 +370,7 @@ class _Proof:
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
     def _way(
-        self, source: Sender, to: Sender, packet: Sent, request: Walk | None = None
+        self, source: Sender, to: Sender, packet: SentPacket, request: Walk | None = None
     ) -> Following[_Found]:
         walk = yield from self._follow(source, to.end, packet, request)
         decision = self._judge.judge(
@@ -377,22 +385,22 @@ class _Proof:
         )
 
     def _follow(
-        self, source: Sender, to: str | None, packet: Sent, request: Walk | None = None
+        self, source: Sender, to: str | None, packet: SentPacket, request: Walk | None = None
     ) -> Following[Walk]:
         """Trace every branch to its end. Raise Beyond if a branch leads to a host that cannot be asked.
 
         If the packet is a reply, `request` is the path of the packet that it replies to.
         """
-        beyond: list[Beyond] = []
+        beyond: list[HostUnavailable] = []
 
         def cross(node: str) -> HostNames:
             try:
                 return self._switches.cross(node)
-            except Beyond as error:  # other branches may reach another tenant
+            except HostUnavailable as error:  # other branches may reach another tenant
                 beyond.append(error)
                 return self._switches.names
 
-        remembered, translations = (of_answer(request), request.translations) if request else ({}, ())
+        remembered, translations = (reply_states(request), request.translations) if request else ({}, ())
         walker = Walker(
             _nothing_known, self._switches.names, packet, remembered, cross=cross, translations=translations
         )
@@ -456,7 +464,7 @@ def _pair_of(way: OutsideWay) -> tuple[str, str]:
     return ("outside", way.end) if way.incoming else (way.end, "outside")
 
 
-def _refuse_moved(to: Sender, packet: Sent, walk: Walk) -> None:
+def _refuse_moved(to: Sender, packet: SentPacket, walk: Walk) -> None:
     """Raise UserError where the packet's address floats, and another interface has it."""
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.diagnostics.verification.expected_matrix import Implied, Verdict, Why
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
 
-UNASKED = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
+UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
 """The hosts themselves send no such packet to the other, so there is nothing to trace."""
 
 
@@ -30,7 +30,7 @@ class Sample:
     words: str = ""
 
 
-def chosen(implied: Implied, sources: Sequence[str], targets: Sequence[str], limit: int) -> Sample:
+def chosen(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int) -> Sample:
     """All questions between these endpoints; beyond `limit` one pair for each two classes and bridges.
 
     Where even these are too many, every n-th of them. Deterministic.
@@ -56,10 +56,10 @@ def chosen(implied: Implied, sources: Sequence[str], targets: Sequence[str], lim
 
 
 def _asked(verdicts: Sequence[Verdict]) -> list[int]:
-    return [number for number, verdict in enumerate(verdicts) if verdict.why not in UNASKED]
+    return [number for number, verdict in enumerate(verdicts) if verdict.why not in UNTRACED_REASONS]
 
 
-def _count(implied: Implied, sources: Sequence[str], targets: Sequence[str]) -> int:
+def _count(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]) -> int:
     """Number of questions, by class, without a look at each pair."""
     groups: list[dict[tuple[int, str], int]] = [{}, {}]
     for found, ends in zip(groups, (sources, targets), strict=True):
@@ -84,14 +84,14 @@ def _count(implied: Implied, sources: Sequence[str], targets: Sequence[str]) -> 
     )
 
 
-def _questions(implied: Implied, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
+def _questions(implied: ExpectedMatrix, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
     for source, to in pairs:
         if implied.endpoints[source].node != implied.endpoints[to].node:
             for number in _asked(implied.verdicts(source, to)):
                 yield SampledPacket(source, to, number)
 
 
-def by_bridge(implied: Implied, ends: Sequence[str]) -> list[list[PlacedEndpoint]]:
+def by_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> list[list[PlacedEndpoint]]:
     """The endpoints in classes of (policy, switch)."""
     groups: dict[tuple[int, str], list[PlacedEndpoint]] = {}
     for end in ends:
@@ -101,7 +101,7 @@ def by_bridge(implied: Implied, ends: Sequence[str]) -> list[list[PlacedEndpoint
 
 
 def _representatives(
-    implied: Implied, sources: Sequence[str], targets: Sequence[str]
+    implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
     """The first two endpoints of different hosts, for each pair of classes."""
     targets_by_bridge = by_bridge(implied, targets)

@@ -7,7 +7,7 @@ from itertools import permutations
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.expected_matrix import (
-    Implied,
+    ExpectedMatrix,
     Verdict,
     Why,
     deciding_entity,
@@ -17,7 +17,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 
 
-class Surprise(NamedTuple):
+class UnmetExpectation(NamedTuple):
     """expected: whether `expect` says that they exchange packets. traffic: the kind that shows otherwise."""
 
     source: str
@@ -26,7 +26,7 @@ class Surprise(NamedTuple):
     traffic: int
 
 
-def surprises(implied: Implied) -> Iterator[Surprise]:
+def surprises(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
     """Pairs that contradict `expect`; none where the document has none.
 
     Pairs in a group exchange packets of some kind in every IP version that both have, without one frames;
@@ -46,10 +46,10 @@ def surprises(implied: Implied) -> Iterator[Surprise]:
         missing, leaked = verdicts[classes]
         shown = missing if (a, b) in wanted else leaked
         if shown is not None:
-            yield Surprise(a, b, (a, b) in wanted, shown)
+            yield UnmetExpectation(a, b, (a, b) in wanted, shown)
 
 
-def _against(implied: Implied, verdicts: Sequence[Verdict]) -> tuple[int | None, int | None]:
+def _against(implied: ExpectedMatrix, verdicts: Sequence[Verdict]) -> tuple[int | None, int | None]:
     """The kind of traffic that disproves that a pair is connected, and the one that proves it."""
     reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
     versions: dict[int, list[int]] = {}
@@ -73,7 +73,7 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
 
 
 def matrix_views(
-    stored: Stored, implied: Implied, sources: Sequence[str], targets: Sequence[str]
+    stored: Stored, implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
     """Groups, cells and kinds of traffic. Cells of tenants that no router connects are left out."""
     shown = {*sources, *targets}
@@ -98,7 +98,7 @@ def _traffic_view(traffic: object) -> TrafficView:
     return TrafficView.model_validate(traffic, from_attributes=True)
 
 
-def _cells(stored: Stored, implied: Implied, numbers: Sequence[int]) -> Iterator[CellView]:
+def _cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]) -> Iterator[CellView]:
     for index, a in enumerate(numbers):
         for to, b in enumerate(numbers):
             pair = next(implied.pairs_of(a, b), None)
@@ -120,7 +120,7 @@ def _cells(stored: Stored, implied: Implied, numbers: Sequence[int]) -> Iterator
 
 
 def decided_by(
-    stored: Stored, implied: Implied, pair: tuple[str, str], verdict: Verdict
+    stored: Stored, implied: ExpectedMatrix, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
     """The reason in words, and its line in the file."""
     source, to = implied.endpoints[pair[0]], implied.endpoints[pair[1]]
@@ -129,7 +129,7 @@ def decided_by(
 
 
 def expectation_views(
-    stored: Stored, implied: Implied, sources: Collection[str], targets: Collection[str]
+    stored: Stored, implied: ExpectedMatrix, sources: Collection[str], targets: Collection[str]
 ) -> Iterator[DifferenceView]:
     """Where `expect` says otherwise than the rest of the document, which knows no members."""
     declared = stored.declared.endpoints().keys()

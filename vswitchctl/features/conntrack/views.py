@@ -16,7 +16,7 @@ from vswitchctl.model.state.conntrack import ENDED, Connection, Ends
 from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, EndsView, FlushView
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 
-MOST = 20_000
+MAX_CONNECTIONS = 20_000
 """Maximum connections in one answer. A view takes about 2 KiB of memory."""
 
 PORTED = frozenset({"tcp", "udp", "udplite", "sctp", "dccp"})
@@ -132,7 +132,7 @@ class ConnectionService:
         return FlushView(flushed=flushed, left=remaining, reason=reason if remaining else "")
 
     def _found(self, names: HostNames, query: ConnectionQuery) -> Iterator[InterfaceConnection]:
-        """No more than MOST. Raises as `connections`."""
+        """No more than MAX_CONNECTIONS. Raises as `connections`."""
         users, fits = zone_users(names, query), ConnectionFilter(query)
         routers = translating_routers(names, query, self._translates)
         count = 0
@@ -145,9 +145,9 @@ class ConnectionService:
                 user = users.get(connection.zone) if router is None else router.user(connection)
                 if connection.zone in zones and user is not None and fits(connection):
                     count += 1
-                    if count > MOST:
+                    if count > MAX_CONNECTIONS:
                         raise UserError(
-                            f"more than {MOST} connections match the query",
+                            f"more than {MAX_CONNECTIONS} connections match the query",
                             "select fewer connections with a filter, such as an interface, tenant or address",
                         )
                     yield kind, user, connection

@@ -24,7 +24,7 @@ HEARTBEAT_TIMEOUT: Final = scaled(2.0)
 """The observer waits this many seconds for the heartbeats of a peer that was not missing at the last
 observation. Open vSwitch needs up to 700 ms to report the first heartbeats after an apply."""
 
-Heard = Mapping[int, Collection[int]]
+ReceivedHeartbeats = Mapping[int, Collection[int]]
 """Maps the mark of each uplink of this host to the marks that the uplink receives."""
 
 
@@ -97,13 +97,13 @@ def _layout_inputs(topology: Topology, host: str, home: str) -> tuple[object, ..
     return *layout_parts(topology), topology.networks, topology.routers, host, home
 
 
-def _heard(last_pass: Pass) -> Heard:
+def _heard(last_pass: Pass) -> ReceivedHeartbeats:
     ports = last_pass.desired.ovs.ports
     heard = {} if last_pass.ovs is None else last_pass.ovs.heard
     return {ports[key].heartbeat or 0: marks for key, marks in heard.items() if key in ports}
 
 
-def _silent_peers(gateway: Gateway, heard: Heard) -> list[Candidate]:
+def _silent_peers(gateway: Gateway, heard: ReceivedHeartbeats) -> list[Candidate]:
     marks = () if gateway.own is None else heard.get(gateway.own.mark, ())
     return [peer for peer in gateway.peers if peer.mark not in marks]
 
@@ -125,7 +125,7 @@ def _without_switch(topology: Topology, gateway: Gateway, host: str, bridge: str
 
 
 def judge_gateway(
-    topology: Topology, gateway: Gateway, heard: Heard, stopped: Collection[int], is_active: bool
+    topology: Topology, gateway: Gateway, heard: ReceivedHeartbeats, stopped: Collection[int], is_active: bool
 ) -> HealthView:
     """Return the health of a gateway whose bridges work.
 

@@ -26,7 +26,7 @@ from vswitchctl.time_scale import scaled
 PROBE_INTERVAL: Final = scaled(10.0)
 """Seconds between two probes of an uplink, as long as there are signs of a loop."""
 
-FRESH: Final = 2.5 * PROBE_INTERVAL
+MAX_EVIDENCE_AGE: Final = 2.5 * PROBE_INTERVAL
 """A sign or probe that was seen so many seconds ago is of a loop that may be gone."""
 
 
@@ -67,7 +67,7 @@ def suspects(found: Iterable[Duplicate], intent: Intent) -> frozenset[UplinkNetw
     return frozenset(
         place
         for one in found
-        if (place := _place(one.seen, intent)) is not None and (one.seen.age or 0.0) < FRESH
+        if (place := _place(one.seen, intent)) is not None and (one.seen.age or 0.0) < MAX_EVIDENCE_AGE
     )
 
 
@@ -75,7 +75,11 @@ def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[Outsi
     """views: of learned MACs, the probes among them."""
     for view in views:
         place = _place(view, intent)
-        if place is not None and view.mac == probe_mac(view.topology, host) and (view.age or 0.0) < FRESH:
+        if (
+            place is not None
+            and view.mac == probe_mac(view.topology, host)
+            and (view.age or 0.0) < MAX_EVIDENCE_AGE
+        ):
             yield OutsideLoop(place, intent[view.topology].source(f"nodes/{view.port}"))
 
 

@@ -16,7 +16,7 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.time_scale import scaled
 
-LASTING = scaled(60.0)
+EXHAUSTION_TIMEOUT = scaled(60.0)
 """Seconds after its last drop for which a router counts as exhausted: clients try again ever later."""
 
 
@@ -70,7 +70,7 @@ class ExhaustedPorts:
         self, intent: Intent, counts: Iterable[Mapping[int, tuple[int, int]]]
     ) -> tuple[ExhaustedRouter, ...]:
         """The routers without a free port now. counts: (packets, bytes) by cookie, of each bridge."""
-        routers = {router.owner: router for router in pooled(intent)}
+        routers = {router.owner: router for router in source_nat_routers(intent)}
         marks = {owner: cookie(owner, EXHAUSTED_RULE) for owner in routers}
         of_bridges = tuple(counts)
         dropped = {
@@ -88,7 +88,7 @@ class ExhaustedPorts:
                 for owner, moment in self._since.items()
                 if owner in pools
                 and self._pools.get(owner, pools[owner]) == pools[owner]
-                and now - moment < LASTING
+                and now - moment < EXHAUSTION_TIMEOUT
             }
             self._dropped, self._pools = dropped, pools
             return tuple(routers[owner] for owner in sorted(self._since))
@@ -100,7 +100,7 @@ class ExhaustedPorts:
             return {owner: now - moment for owner, moment in self._since.items()}
 
 
-def pooled(intent: Intent) -> Iterator[ExhaustedRouter]:
+def source_nat_routers(intent: Intent) -> Iterator[ExhaustedRouter]:
     """Every router with source NAT, as if it were exhausted."""
     for name, stored in intent.items():
         for router, declared in stored.topology.routers.items():

@@ -15,7 +15,12 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
 from vswitchctl.errors import Unreachable
-from vswitchctl.features.nat.exhausted_ports import ExhaustedPorts, ExhaustedRouter, pooled, report_exhaustion
+from vswitchctl.features.nat.exhausted_ports import (
+    ExhaustedPorts,
+    ExhaustedRouter,
+    report_exhaustion,
+    source_nat_routers,
+)
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
@@ -112,7 +117,7 @@ class NatObserver:
         self._exhausted_ports = ExhaustedPorts()
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-        routers = list(pooled(snapshot.intent))
+        routers = list(source_nat_routers(snapshot.intent))
         topologies = {router.topology for router in routers}
         all_bridges = snapshot.last_pass.desired.ovs.bridges
         bridges = {name: spec for name, spec in all_bridges.items() if spec.owner.topology in topologies}
@@ -140,7 +145,7 @@ class NatObserver:
 
     def _read_drops(self, intent: Intent, bridges: Iterable[str]) -> tuple[ExhaustedRouter, ...]:
         """Return the routers without a free port. Read the bridges only if a router has source NAT."""
-        names = sorted(bridges) if any(pooled(intent)) else ()
+        names = sorted(bridges) if any(source_nat_routers(intent)) else ()
         counts = [self._sources.loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}) for name in names]
         return self._exhausted_ports(intent, counts)
 

@@ -12,7 +12,7 @@ from itertools import product
 from typing import Final
 
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
-from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.impact import count_pairs, joint_classes
 from vswitchctl.diagnostics.verification.outside import outside_ways
 from vswitchctl.model.topology import Topology
@@ -45,7 +45,7 @@ def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[Tra
     if bounded and (_is_large(old) or _is_large(new)):
         return None
     kinds = all_kinds_of_traffic(old, new)
-    before, after = Implied(old, kinds), Implied(new, kinds)
+    before, after = ExpectedMatrix(old, kinds), ExpectedMatrix(new, kinds)
     classes = list(joint_classes(before, after).values())
     if bounded and len(classes) ** 2 * len(kinds) > MAX_VERDICTS:
         return None
@@ -72,7 +72,7 @@ def _is_large(topology: Topology) -> bool:
 
 
 def _between_endpoints(
-    before: Implied, after: Implied, classes: Sequence[Sequence[PlacedEndpoint]]
+    before: ExpectedMatrix, after: ExpectedMatrix, classes: Sequence[Sequence[PlacedEndpoint]]
 ) -> Iterator[TrafficChange]:
     for sources, targets in product(classes, repeat=2):
         pairs = count_pairs(sources, targets)
@@ -93,7 +93,7 @@ def _between_endpoints(
                 )
 
 
-def _reaching(matrix: Implied, source: str, target: str) -> set[Traffic]:
+def _reaching(matrix: ExpectedMatrix, source: str, target: str) -> set[Traffic]:
     if source not in matrix.endpoints or target not in matrix.endpoints:
         return set()
     verdicts = matrix.verdicts(source, target)

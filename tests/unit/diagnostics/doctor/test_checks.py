@@ -15,7 +15,7 @@ from tests.support.samples.host_facts import BRIDGE, CERTIFICATE, healthy, store
 from tests.support.samples.nat_pool import POOL
 from vswitchctl.diagnostics.doctor import findings
 from vswitchctl.diagnostics.doctor.host_facts import absent_addresses
-from vswitchctl.diagnostics.doctor.mtu import needs_of
+from vswitchctl.diagnostics.doctor.mtu import required_mtus
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.state.host_facts import (
     BridgeFact,
@@ -296,7 +296,7 @@ def test_a_device_that_carries_too_little_is_named_with_its_networks(
 
 
 def test_between_bridges_the_tag_counts_and_the_networks_that_cross_are_named() -> None:
-    (need, *_) = [need for need in needs_of(topology()) if need.entity == "links/br-a--br-b"]
+    (need, *_) = [need for need in required_mtus(topology()) if need.entity == "links/br-a--br-b"]
     assert (need.mtu, need.networks) == (9004, ("dmz",))
 
 
@@ -304,7 +304,7 @@ def test_an_interface_that_sends_more_than_its_network_carries() -> None:
     nodes = topology().model_dump(mode="json", exclude_unset=True)["nodes"]
     nodes["web"]["interfaces"]["eth0"]["mtu"] = 9000
     document = topology(nodes=nodes)
-    mtus = {need.device: need.mtu for need in needs_of(document)}
+    mtus = {need.device: need.mtu for need in required_mtus(document)}
     (finding,) = bad(replace(healthy(), intent={"t": stored(document)}, mtus=mtus))
     assert (finding.level, finding.entity) == ("warning", "interfaces/web:eth0")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vswitchctl.diagnostics.flows.packet_fields import (
-    LONGEST,
+    MAX_TEXT_LENGTH,
     compatible,
     headers_of,
     known_of,
@@ -46,7 +46,7 @@ def test_headers(text: str, found: dict[str, str]) -> None:
         ("tcp,udp", "would need two different values"),
         ("actions=drop", "field 'actions' is unknown"),
         ("nw_src=10.0.0.1 actions=drop", "nw_src"),
-        ("tcp," * LONGEST, "at most"),
+        ("tcp," * MAX_TEXT_LENGTH, "at most"),
     ],
 )
 def test_what_is_no_packet_is_refused(text: str, message: str) -> None:

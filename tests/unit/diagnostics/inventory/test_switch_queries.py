@@ -122,7 +122,7 @@ def test_a_table_that_is_not_understood_is_no_answer(compiled: Compiled) -> None
 
 
 def test_too_many_are_refused_whatever_they_are(compiled: Compiled, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vswitchctl.features.conntrack.views.MOST", 2)
+    monkeypatch.setattr("vswitchctl.features.conntrack.views.MAX_CONNECTIONS", 2)
     with pytest.raises(UserError, match="more than 2 connections match"):
         Switch(compiled[0]).find()
     assert len(Switch(compiled[0]).find(port=80)) == 2

@@ -22,7 +22,7 @@ from tests.support.samples.acl_lan import lan
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Tenants, since, top
 from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES, table
-from vswitchctl.diagnostics.telemetry.rates import FRESH, CounterReads
+from vswitchctl.diagnostics.telemetry.rates import CACHE_INTERVAL, CounterReads
 from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
@@ -152,10 +152,10 @@ def test_who_asks_within_a_second_shares_a_read() -> None:
     for _ in range(3):
         assert reads(["a", "silent"]).keys() == {"a"}
     assert read == ["a", "silent"], "a bridge that does not answer is not asked again at once, either"
-    clock[0] += FRESH / 2
+    clock[0] += CACHE_INTERVAL / 2
     reads(["a"], not_before=clock[0])
     assert read == ["a", "silent", "a"]
-    clock[0] += FRESH * 2
+    clock[0] += CACHE_INTERVAL * 2
     reads(["a"])
     assert (len(read), reads.reads) == (4, 4)
 

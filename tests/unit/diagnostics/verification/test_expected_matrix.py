@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.diagnostics.verification.expected_matrix import (
-    Implied,
+    ExpectedMatrix,
     Why,
     deciding_entity,
     ends_of,
@@ -21,7 +21,7 @@ from vswitchctl.model.topology import Topology
 
 
 def why(topology: Topology, source: str = "a:eth0", to: str = "b:eth0", name: str = "icmp") -> Why:
-    implied = Implied(topology)
+    implied = ExpectedMatrix(topology)
     return next(
         verdict.why
         for traffic, verdict in zip(implied.traffic, implied.verdicts(source, to), strict=True)
@@ -40,7 +40,7 @@ def test_what_no_link_joins_does_not_reach() -> None:
 
 def test_a_rule_is_named_with_its_direction() -> None:
     topology = pair(rule(protocol="icmp", action="deny"), rule(protocol="tcp", ports=[80]))
-    implied = Implied(topology)
+    implied = ExpectedMatrix(topology)
     there = dict(
         zip([one.name for one in implied.traffic], implied.verdicts("b:eth0", "a:eth0"), strict=True)
     )
@@ -56,7 +56,7 @@ def test_of_stateless_rules_the_answer_needs_one_of_its_own() -> None:
     out = rule(direction="out", protocol="udp", ports=[53], stateful=False)
     other = rule(protocol="tcp")
     assert why(pair(out, other), name="udp 53") is Why.NO_RULE
-    implied = Implied(pair(out, other))
+    implied = ExpectedMatrix(pair(out, other))
     (verdict,) = [
         v
         for t, v in zip(implied.traffic, implied.verdicts("a:eth0", "b:eth0"), strict=True)
@@ -129,7 +129,7 @@ def thousand(members: int = 1000) -> Topology:
 
 
 def test_a_thousand_endpoints_cost_what_their_classes_cost() -> None:
-    implied = Implied(thousand())
+    implied = ExpectedMatrix(thousand())
     classes = range(len(implied.classes))
     assert len(classes) == 80, "network, with ACLs or without, in the group or not"
     reach = sum(
@@ -153,7 +153,7 @@ def test_a_thousand_endpoints_cost_what_their_classes_cost() -> None:
 
 
 def test_a_sample_has_a_pair_of_every_two_classes() -> None:
-    implied = Implied(thousand(200))
+    implied = ExpectedMatrix(thousand(200))
     ends = list(implied.endpoints)
     every = chosen(implied, ends, ends, 10**6)
     assert every.words == "" and len(every.questions) == every.of > 100_000
@@ -168,7 +168,7 @@ def test_a_sample_has_a_pair_of_every_two_classes() -> None:
 
 
 def test_names_stand_for_endpoints() -> None:
-    implied = Implied(pair())
+    implied = ExpectedMatrix(pair())
     assert ends_of(implied, "a") == ends_of(implied, "a:eth0") == ["a:eth0"]
     assert (
         ends_of(implied, "lan") == ends_of(implied, "red") == ends_of(implied, None) == ["a:eth0", "b:eth0"]
@@ -179,12 +179,12 @@ def test_names_stand_for_endpoints() -> None:
 
 def test_expectations_are_held_against_the_rest_of_the_file() -> None:
     together = {"expect": {"reachable": [["a:eth0", "b:eth0"]]}}
-    assert list(surprises(Implied(pair()))) == []
-    assert list(surprises(Implied(pair(**together)))) == []
-    apart = list(surprises(Implied(pair(expect={"reachable": []}))))
+    assert list(surprises(ExpectedMatrix(pair()))) == []
+    assert list(surprises(ExpectedMatrix(pair(**together)))) == []
+    apart = list(surprises(ExpectedMatrix(pair(expect={"reachable": []}))))
     assert [(one.source, one.to, one.expected) for one in apart] == [
         ("a:eth0", "b:eth0", False),
         ("b:eth0", "a:eth0", False),
     ]
-    closed = list(surprises(Implied(pair(rule(action="deny"), **together))))
+    closed = list(surprises(ExpectedMatrix(pair(rule(action="deny"), **together))))
     assert [(one.source, one.to, one.expected) for one in closed] == [("b:eth0", "a:eth0", True)]

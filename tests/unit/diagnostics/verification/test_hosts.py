@@ -11,7 +11,7 @@ import pytest
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.verification.hosts import Beyond, Switches
+from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.hosts import Question
 from vswitchctl.model.state.intent import Stored
@@ -106,9 +106,9 @@ def test_hosts_are_asked_side_by_side() -> None:
 
 def test_a_machine_that_cannot_be_asked_is_named(switches: Switches) -> None:
     assert "br-2" in switches.cross("br-2").bridges and switches.cross("br-1") is switches.names
-    with pytest.raises(Beyond, match="on host 'hv3': host 'hv3' does not answer"):
+    with pytest.raises(HostUnavailable, match="on host 'hv3': host 'hv3' does not answer"):
         switches.cross("br-3")
-    with pytest.raises(Beyond, match=r"on remote switch .*, because it has no vswitchctl daemon"):
+    with pytest.raises(HostUnavailable, match=r"on remote switch .*, because it has no vswitchctl daemon"):
         switches.cross("br-4")
 
 
@@ -117,5 +117,5 @@ def test_a_host_that_falls_silent_is_waited_for_once(switches: Switches, far: Fa
     far.asked.clear()
     for _ in range(2):
         near, gone = switches.many([trace("br-1"), trace("br-2")])
-        assert near == "near br-1" and isinstance(gone, Beyond)
+        assert near == "near br-1" and isinstance(gone, HostUnavailable)
     assert far.asked == [("hv2", "/trace/switch")]

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.samples.acl_lan import lan
-from vswitchctl.diagnostics.telemetry.journal import KEPT_OF_ACLS
+from vswitchctl.diagnostics.telemetry.journal import MAX_ACL_LINES
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.acl.packet_log import AclLog, line_text
 from vswitchctl.model.state.intent import Intent, Stored
@@ -119,10 +119,10 @@ def test_rules_are_those_stored_now_and_the_last_known_while_the_database_is_awa
 def test_the_oldest_lines_go_first() -> None:
     clock = Clock()
     log = AclLog(Database(RULES).read, clock)
-    for _ in range(KEPT_OF_ACLS + 5):
+    for _ in range(MAX_ACL_LINES + 5):
         clock.now += 1
         log.note(met(3))
-    assert [line.number for line in log.lines()] == list(range(6, KEPT_OF_ACLS + 6))
+    assert [line.number for line in log.lines()] == list(range(6, MAX_ACL_LINES + 6))
 
 
 def test_who_follows_gets_a_line_as_it_comes() -> None:

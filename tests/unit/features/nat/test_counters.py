@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.features.nat.exhausted_ports import (
-    LASTING,
+    EXHAUSTION_TIMEOUT,
     ExhaustedPorts,
     ExhaustedRouter,
     report_exhaustion,
@@ -55,7 +55,7 @@ def test_exhausted_ports_are_an_event_when_they_begin() -> None:
     events = FaultEvents([detect], journal, Instruments())
     for _ in range(6):
         events.poll()
-        clock[0] += LASTING / 2
+        clock[0] += EXHAUSTION_TIMEOUT / 2
     assert [len(routers) for routers in seen] == [0, 0, 1, 1, 1, 0]
     (event,) = journal.after(0).events
     assert (event.kind, event.entity) == (EventKind.NAT_EXHAUSTED, "routers/edge")

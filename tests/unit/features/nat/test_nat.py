@@ -10,8 +10,14 @@ from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import next_mac
-from vswitchctl.diagnostics.tracing.translations import Translation, asked_for, of_entry, translated, undone
-from vswitchctl.diagnostics.verification.expected_matrix import Implied
+from vswitchctl.diagnostics.tracing.translations import (
+    Translation,
+    entry_translation,
+    flow_translation,
+    reply_translation,
+    translated,
+)
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.outside import outside_changes, outside_ways
 from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
@@ -119,7 +125,7 @@ def with_a_server_outside() -> Topology:
 
 def test_endpoints_reach_the_outer_network_and_are_not_reached_by_their_own_addresses() -> None:
     topology = with_a_server_outside()
-    implied = Implied(topology)
+    implied = ExpectedMatrix(topology)
     reaches = {
         pair: any(verdict.reaches for verdict in implied.verdicts(*pair))
         for pair in implied.pairs()
@@ -177,16 +183,19 @@ ENTRY = (
 
 def test_a_trace_translates_as_conntrack_does() -> None:
     asked = {"tcp": "", "nw_src": "10.1.0.11", "nw_dst": "203.0.113.5", "tcp_src": "50000", "tcp_dst": "443"}
-    out = of_entry(ENTRY, asked, 1)
+    out = entry_translation(ENTRY, asked, 1)
     assert out == Translation(1, "src", ("10.1.0.11", "50000"), ("198.51.100.10", "1024"))
     assert out.text == "source 10.1.0.11:50000 becomes 198.51.100.10:1024"
     answer = {"nw_src": "203.0.113.5", "nw_dst": "198.51.100.10", "tcp_src": "443", "tcp_dst": "1024"}
-    back = of_entry(ENTRY, answer, 1)
-    assert back == undone([out], answer, 1) == Translation(1, "dst", out.after, out.before)
+    back = entry_translation(ENTRY, answer, 1)
+    assert back == reply_translation([out], answer, 1) == Translation(1, "dst", out.after, out.before)
     assert translated(answer, back) == {**answer, "nw_dst": "10.1.0.11", "tcp_dst": "50000"}
-    assert of_entry(ENTRY, {**asked, "tcp_src": "50001"}, 1) is None and undone([out], answer, 2) is None
-    new = asked_for(
+    assert (
+        entry_translation(ENTRY, {**asked, "tcp_src": "50001"}, 1) is None
+        and reply_translation([out], answer, 2) is None
+    )
+    new = flow_translation(
         ["ct_clear", "ct(commit,table=57,nat(src=198.51.100.10-198.51.100.13,persistent))"], asked, 1
     )
     assert new == Translation(1, "src", ("10.1.0.11", "50000"), ("198.51.100.10", "50000"), is_new=True)
-    assert asked_for(["ct(table=57,nat)"], asked, 1) is None
+    assert flow_translation(["ct(table=57,nat)"], asked, 1) is None
