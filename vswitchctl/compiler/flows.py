@@ -13,6 +13,7 @@ from vswitchctl.memo import same
 from vswitchctl.model.flow import Entry, FlowTable, PartedTable
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, Part, PartedApp, Parts, ReadingApp, single
+from vswitchctl.pipeline.inserted_tables import TableLinker
 
 Inputs = tuple[Any, ...]
 Known = tuple[Inputs, FlowTable]
@@ -27,10 +28,12 @@ class FlowCompiler:
 
     def __init__(self, apps: Sequence[App]) -> None:
         self._apps = [_AppCompiler(app) for app in apps]
+        self._linker = TableLinker(apps)
 
     def compile(self, switch: Switch) -> PartedTable:
         """The flows by app. Raises InternalError where an app gives two flows of the same match."""
-        return PartedTable({app.name: app.compile(switch) for app in self._apps})
+        flows = PartedTable({app.name: app.compile(switch) for app in self._apps})
+        return self._linker.link(flows, switch.owner)
 
 
 class _AppCompiler:
