@@ -15,7 +15,7 @@ import pytest
 from tests.support.daemon.stack import PATIENCE
 from tests.support.database.clients import policy_write
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
+from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace, compile_services
 from vswitchctl.features.libvirt_networks.membership import Membership
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
@@ -102,7 +102,7 @@ def test_a_member_follows_the_dhcp_settings_of_its_port_group(
             )
             until(lambda database=database: database.read()["site"].members)
             stored = database.read()["site"]
-            services = ServiceCompiler().compile(stored.topology, (ServicePlace("web", "br1", "dhcp"),))
+            services = compile_services(stored.topology, (ServicePlace("web", "br1", "dhcp"),))
             assert services["dhcp"].reservations.endswith(f",{lease_time or 'vm1.web.internal'}\n")
 
 

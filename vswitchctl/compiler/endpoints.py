@@ -1,4 +1,4 @@
-"""Port security (anti-spoofing): source addresses that declared endpoints may use. Pure.
+"""Convert the MAC addresses and IP addresses of endpoints to numbers.
 
 Addresses are integers from the start: `ipaddress` would take most of the time of a compile.
 """
@@ -11,9 +11,12 @@ from functools import lru_cache
 from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
+from vswitchctl.compiler.cache import ITEMS, Items, step
+from vswitchctl.compiler.inputs import LAYOUT
+from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import AllowedSource, PortSecurity, Prefix
-from vswitchctl.model.topology import Interface, Topology
+from vswitchctl.model.topology import Interface, Namespace, Node, Topology, Vm
 
 
 class Range(NamedTuple):
@@ -64,7 +67,7 @@ def link_local(mac: int) -> Range:
     return Range(6, 0xFE80 << 112 | identifier, 128)
 
 
-class End(NamedTuple):
+class Endpoint(NamedTuple):
     """An interface with its MAC and addresses as numbers.
 
     any_mac: whether undeclared MACs may send from behind it. learned: the most of them that are learned.
@@ -78,70 +81,45 @@ class End(NamedTuple):
     learned: int
 
 
-def port_security(end: End) -> PortSecurity | None:
-    """The source addresses that the endpoint may use. None where its port is not checked."""
-    interface = end.interface
-    if not interface.port_security:
-        return None
-    sources = _sources(interface, end.mac, list(end.addresses) or None)
-    own = [*end.addresses, link_local(end.mac)]
-    return PortSecurity(
-        end.owner,
-        tuple([_source(mac, sources[mac], own) for mac in sorted(sources)]),
-        interface.dhcp_server,
-        interface.router,
-    )
+@step(ITEMS, LAYOUT)
+def all_endpoints(items: Items, layout: Topology) -> dict[str, Endpoint]:
+    """Return the interfaces of all hosts by their names, which have the form 'node:interface'."""
+    endpoints: dict[str, Endpoint] = {}
+    topology = layout.name
+    for name, node in layout.nodes.items():
+        endpoints.update(items.get(name, _node_endpoints, topology, name, node))
+    return endpoints
 
 
-def _sources(interface: Interface, own_mac: int, own: list[Range] | None) -> Mapping[int, list[Range] | None]:
-    """MAC -> IP prefixes allowed with it; None for any, as where an interface declares none (own: those)."""
-    sources: dict[int, list[Range] | None] = {own_mac: own}
-    for pair in interface.allowed:
-        mac = own_mac if pair.mac is None else mac_number(pair.mac)
-        known = sources.get(mac, [])
-        more = own if pair.ip is None else [address_range(pair.ip)]
-        sources[mac] = None if known is None or more is None else [*known, *more]
-    return sources
+def _node_endpoints(topology: str, node_name: str, node: Node) -> dict[str, Endpoint]:
+    endpoints = {}
+    for name, interface in node.interfaces.items() if isinstance(node, (Namespace, Vm)) else ():
+        end = f"{node_name}:{name}"
+        mac = interface.mac or (derived_mac(topology, end) if isinstance(node, Namespace) else nic_of(name))
+        any_mac = _allows_other_macs(interface, mac)
+        endpoints[end] = Endpoint(
+            interface,
+            Owner(topology, f"interfaces/{end}"),
+            mac_number(mac),
+            tuple([host_range(text) for text in interface.ip]),
+            any_mac,
+            interface.learn_limit if any_mac else 0,
+        )
+    return endpoints
 
 
-def _source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> AllowedSource:
-    """own: addresses of the interface."""
-    if ranges is None:
-        return AllowedSource(mac, (), (), any_address=True)
-    allowed = [link_local(mac), *ranges]
-    others = [one for one in own if one not in allowed]
-    routers = [(one.version, one.address) for one in others if not any(some.covers(one) for some in allowed)]
-    prefixes = _prefixes(allowed, 4), _prefixes(allowed, 6)
-    return AllowedSource(mac, *prefixes, any_address=False, routers=tuple(routers))
-
-
-def _prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, ...]:
-    """The prefixes of an IP version without those that others cover, which are shorter."""
-    outermost: list[Range] = []
-    # In this order, a prefix comes directly before the prefixes that it covers.
-    for prefix in sorted({one for one in ranges if one.version == version}):
-        if not outermost or not outermost[-1].covers(prefix):
-            outermost.append(prefix)
-    return tuple([(one.address, one.length) for one in outermost])
-
-
-def has_strangers(topology: Topology, end: str) -> bool:
+def has_undeclared_macs(topology: Topology, end: str) -> bool:
     """Whether undeclared MACs may send from behind the endpoint."""
     interface = topology.interface(end)
-    return interface is not None and allows_strangers(topology, end, interface)
+    return interface is not None and _allows_other_macs(interface, topology.endpoint_mac(end))
 
 
-def allows_strangers(topology: Topology, end: str, interface: Interface) -> bool:
-    """`has_strangers` of an interface that is at hand."""
-    if not interface.port_security:
-        return True
-    if not interface.allowed:
-        return False
-    return any(pair.mac not in (None, topology.endpoint_mac(end)) for pair in interface.allowed)
+def _allows_other_macs(interface: Interface, own_mac: str) -> bool:
+    return not interface.port_security or any(pair.mac not in (None, own_mac) for pair in interface.allowed)
 
 
 def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
-    """End -> (version, address) of its exclusive addresses: one that others are allowed too may fail over."""
+    """Return the addresses of each interface that no other interface may use, as (IP version, address)."""
     endpoints = topology.endpoints()
     shared = shared_ranges(endpoints.items())
     return {

@@ -6,7 +6,7 @@ a little later. So the destination host accepts packets from there, before and a
 
 from __future__ import annotations
 
-from vswitchctl.compiler.wiring import Wiring
+from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.topology import Topology, Vm, split_end
 
 

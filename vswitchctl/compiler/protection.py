@@ -53,7 +53,7 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[Lost]:
         )
 
 
-def said(lost: Iterable[Lost]) -> str:
+def describe_losses(lost: Iterable[Lost]) -> str:
     """Return a status reason that lists all problems and then all remedies, or '' if nothing is lost."""
     losses = list(lost)
     if not losses:

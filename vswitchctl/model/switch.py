@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import Any, NamedTuple
 
 from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.topology import Interface
 
 __all__ = [
     "CONNECTED_ROUTE",
@@ -276,6 +279,12 @@ class SwitchPort(NamedTuple):
     native: int | None = None
     outside: bool = False
     responder: VlanResponder | None = None
+    interface: Interface | None = None
+    """The endpoint's interface as the topology declares it. An app can read any key of the interface."""
+
+    def __hash__(self) -> int:
+        """Hash the port without its interface, which may contain dictionaries."""
+        return hash((self.ofport, self.owner))
 
 
 class KnownMac(NamedTuple):
@@ -622,6 +631,9 @@ class TunnelGuard(NamedTuple):
     exempt: frozenset[int]
 
 
+NO_FEATURE_RESULTS: Mapping[str, Any] = MappingProxyType({})
+
+
 @dataclass(frozen=True, slots=True)
 class Switch:
     """One bridge. Every tuple is sorted, so that the same intent gives the same flows byte for byte.
@@ -649,3 +661,5 @@ class Switch:
     nats: tuple[SwitchNat, ...] = ()
     tunnel_guard: TunnelGuard | None = None
     next_hop_probes: tuple[NextHopProbe, ...] = ()
+    features: Mapping[str, Any] = field(default_factory=lambda: NO_FEATURE_RESULTS, hash=False)
+    """The `CompileHooks.result` of each feature that has a result for this bridge, by the feature's name."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from vswitchctl.compiler.checksum_detour import needs_detour
 from vswitchctl.compiler.vifs import ENFORCEABLE, unenforced
-from vswitchctl.compiler.wiring import datapath_type
+from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.allocation import claims, underlays

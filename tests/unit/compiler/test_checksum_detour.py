@@ -17,7 +17,8 @@ from tests.support.samples.observed_nics import (
     where,
 )
 from vswitchctl.compiler.checksum_detour import needs_detour
-from vswitchctl.compiler.wiring import Wiring, compile_wiring
+from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.state.domains import ObservedDomains, Vif, VmFacts
 from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, TapSpec
 

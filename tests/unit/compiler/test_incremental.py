@@ -19,8 +19,7 @@ from tests.support.paths import ROOT
 from tests.support.simulation.policies import document, policy
 from vswitchctl.compiler.compile import Compiler, TopologyCompiler, compile_topology, provisional
 from vswitchctl.compiler.flows import FlowCompiler
-from vswitchctl.compiler.kept_ports import CoveredPorts
-from vswitchctl.compiler.switch_plan import UNKNOWN
+from vswitchctl.compiler.switch_ports import switch_ports
 from vswitchctl.errors import InternalError
 from vswitchctl.intent.allocation import allocate_meters, allocate_rules, allocate_tags, allocate_zones
 from vswitchctl.memo import Latest, Steady
@@ -31,7 +30,7 @@ from vswitchctl.model.flow import Flow, PartedTable, cookie
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
-from vswitchctl.model.switch import Coverage, PortAcl, Switch, SwitchPort
+from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import AllowedPair, Bridge, EndpointNode, Topology, split_end
 from vswitchctl.pipeline.app import Part, PartedApp, Parts, ReadingApp, load_apps
 from vswitchctl.pipeline.cookies import cookie as cookie_of
@@ -214,18 +213,14 @@ def test_an_address_that_another_may_use_too_is_no_longer_answered_for() -> None
 
 def test_a_port_that_is_gone_is_forgotten() -> None:
     """Open vSwitch gives a port that comes another number, so those that were would add up."""
-    owner, kept, coverage = (
-        Owner("t", "interfaces/a:eth0"),
-        CoveredPorts(),
-        Coverage(True, False, False, False),
-    )
-    port = SwitchPort(1, owner, (), acl=PortAcl(owner, 5, 7, UNKNOWN))
-    before = sys.getrefcount(port)
-    (found,) = kept("br", (port,), {7: coverage})
-    assert found.acl is not None and found.acl.coverage == coverage
-    assert kept("br", (port,), {7: coverage})[0] is found
-    assert kept("br", (), {7: coverage}) == ()
-    assert sys.getrefcount(port) == before
+    topology, compiler = document(Random(1)), TopologyCompiler(())
+    facts = numbered(topology)
+    port = compiler.evaluate(switch_ports, stored(topology), facts)["br0"][0]
+    fewer = Facts({key: number for key, number in facts.ofports.items() if number == port.ofport})
+    assert compiler.evaluate(switch_ports, stored(topology), fewer)["br0"][0] is port
+    assert compiler.evaluate(switch_ports, stored(topology), Facts())["br0"] == ()
+    unreferenced = object()
+    assert sys.getrefcount(port) == sys.getrefcount(unreferenced)
 
 
 def plugged(*names: str) -> VmFacts:

@@ -10,9 +10,9 @@ import pytest
 
 from tests.support.samples.passes import Passes
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.features.acl.compile import AclSets, acl_rules
+from vswitchctl.features.acl.compile_rules import AclSets, acl_rules
 from vswitchctl.features.conntrack.revoked_connections import RevokedConnections
-from vswitchctl.features.routing.compile import switch_routers
+from vswitchctl.features.routing.compile_routers import switch_routers
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, node_name
 from vswitchctl.model.topology import Topology

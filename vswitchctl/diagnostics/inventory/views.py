@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import chain
 
-from vswitchctl.compiler.wiring import compile_wiring, link_kind
+from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.compiler.wiring_links import link_kind
 from vswitchctl.model.flow import Flow, FlowKey, FlowValue
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.changes import Action, Change

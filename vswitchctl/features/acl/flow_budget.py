@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from vswitchctl.compiler.flow_limits import BudgetHooks, EntityBudget, FlowLimit, Usage
-from vswitchctl.features.acl.compile import AclSets
+from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.model.document.acl import Peer
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.switch import AclRule

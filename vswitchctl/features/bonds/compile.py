@@ -12,8 +12,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from vswitchctl.model.state.bond_ports import BondPorts
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.compiler.wiring import host_wiring
+from vswitchctl.compiler.wiring_builder import UplinkAttachment, Wiring, WiringBuilder
+from vswitchctl.model.state.bond_ports import BondPorts, bond_ports
 from vswitchctl.model.state.resources import BondSpec, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
+from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import Bond, device_name
 
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}
@@ -44,3 +49,23 @@ def add_bond(
     ovs.ports[ports.port] = OvsPortSpec(node, bond=BondSpec(tuple(sorted(members)), mode, bond.negotiates))
     ovs.ports[peer] = OvsPortSpec(node, "patch", ports.patch.name)
     ovs.ports[ports.patch] = OvsPortSpec(link, "patch", peer.name)
+
+
+def _attach_bond(builder: WiringBuilder, uplink: UplinkAttachment) -> bool:
+    if not uplink.node.bonded:
+        return False
+    ports = bond_ports(builder.topology.name, uplink.name, uplink.bridge)
+    owner = Owner(builder.topology.name, f"nodes/{uplink.name}")
+    add_bond(builder.ovs, ports, uplink.devices, uplink.node.bond, uplink.datapath, owner, uplink.link)
+    builder.ports[uplink.bridge, uplink.name] = ports.patch
+    builder.bonds[uplink.bridge, uplink.name] = ports.port
+    return True
+
+
+@step(host_wiring)
+def _bond_switches(wiring: Wiring) -> list[Switch]:
+    names = (key.bridge for key in wiring.bonds.values())
+    return [Switch(name, wiring.ovs.bridges[name].owner, (), (), (), bond=True) for name in names]
+
+
+HOOKS = CompileHooks(attach_uplink=_attach_bond, extra_switches=_bond_switches)

@@ -7,47 +7,39 @@ all endpoints of all hosts, and its frames leave by no link.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from operator import attrgetter
 from typing import NamedTuple
 
+from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.endpoints import link_local, mac_number
-from vswitchctl.features.dhcp.compile_options import OWN_OPTIONS, client_lines, client_tag, subnet_lines
-from vswitchctl.features.dhcp.reply_options import NetworkReplies
-from vswitchctl.memo import Latest
-from vswitchctl.model.document.dhcp import Dhcp
-from vswitchctl.model.state.resources import Owner, ServiceSpec
-from vswitchctl.model.switch import ServedAddress, SwitchService
-from vswitchctl.model.topology import Bridge, Topology, device_name
-from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.compiler.feature_hooks import (
+    Amendment,
+    CompileHooks,
+    MacLocation,
+    Memberships,
+    SwitchNetworks,
+)
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import LAYOUT, local_layout
+from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
+from vswitchctl.compiler.wiring_builder import WiringBuilder
+from vswitchctl.features.dhcp.compile_dnsmasq import DEVICE, ServicePlace, compile_services
+from vswitchctl.model.device_names import service_end
+from vswitchctl.model.state.resources import (
+    ROOT,
+    NamespaceSpec,
+    OvsPortSpec,
+    Owner,
+    VethEnd,
+    VethSpec,
+)
+from vswitchctl.model.switch import SERVICE, Membership, ServedAddress, SwitchService
+from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, device_name
 from vswitchctl.topology.queries.dhcp import (
-    MAX_IPV6_LEASES,
-    MIN_IPV6_PREFIX,
-    Reservation,
-    ServiceAddress,
-    domain_of,
-    has_default_route,
-    lease_time_of,
-    reservations,
     service_addresses,
 )
-from vswitchctl.topology.queries.routing import AnyNetwork, router_of
-
-DEVICE = "eth0"
-"""The service's device inside its namespace."""
-
-RELAY_PORT = 5353
-"""On 127.0.0.1 of each namespace: queries for names outside the topology go there, and leave by the host."""
-
-ROUTER_SECONDS = 1800
-"""Lifetime of the default route in router advertisements: RFC 4861 section 6.2.1, AdvDefaultLifetime."""
-
-
-class ServicePlace(NamedTuple):
-    """A network's service at a bridge. namespace: its name, which the port at the bridge has, too."""
-
-    network: str
-    bridge: str
-    namespace: str
 
 
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
@@ -81,157 +73,89 @@ def switch_service(topology: Topology, network: str, tag: int, ofport: int, owne
     )
 
 
-class ServiceCompiler:
-    """Incremental compiler of the files of a topology's services."""
-
-    def __init__(self) -> None:
-        self._compile = Latest(_services)
-
-    def compile(self, topology: Topology, places: tuple[ServicePlace, ...]) -> Mapping[str, ServiceSpec]:
-        """Namespace -> its service."""
-        return self._compile(topology, places)
+@step(LAYOUT, local_layout)
+def _places(layout: Topology, local: Topology) -> tuple[ServicePlace, ...]:
+    return tuple(service_places(layout, local))
 
 
-def _services(topology: Topology, places: tuple[ServicePlace, ...]) -> Mapping[str, ServiceSpec]:
-    if not places:
-        return {}
-    mtus, known, together = network_mtus(topology), reservations(topology), _together(topology)
-    files = {
-        name: _Files(topology, name, mtus[name], known, together.get(name, (name,)))
-        for name in {place.network for place in places}
-    }
-    return {
-        place.namespace: ServiceSpec(
-            Owner(topology.name, f"networks/{place.network}"),
-            files[place.network].settings,
-            files[place.network].reservations,
-            files[place.network].options,
-            files[place.network].names,
-            files[place.network].resolvers,
+def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None:
+    """Add the namespace of each service, and its link to the bridge."""
+    topology = builder.topology
+    for network, bridge, namespace in places:
+        owner = Owner(topology.name, f"networks/{network}")
+        link = Owner(topology.name, f"networks/{network}/{bridge}")  # Each veth pair needs its own owner.
+        addresses = frozenset(map(str, service_addresses(topology, network)))
+        mtu, mac = builder.mtus[network], topology.service_mac(network)
+        inside = VethEnd(
+            namespace, DEVICE, mtu, mac=mac, addresses=addresses, tx_checksum=builder.tx_checksum
         )
-        for place in places
-    }
+        builder.netlink.namespaces[namespace] = NamespaceSpec(owner, frozenset())
+        builder.netlink.veths[link.text] = VethSpec(link, VethEnd(ROOT, namespace, mtu), inside)
+        builder.add_port(bridge, service_end(network), namespace, OvsPortSpec(owner))
 
 
-def _together(topology: Topology) -> dict[str, tuple[str, ...]]:
-    """Network -> those of its tenant that it reaches by a router, itself included."""
-    joined = defaultdict[tuple[str, str], list[str]](list)
-    for name, router in router_of(topology).items():
-        joined[router, topology.networks[name].tenant].append(name)
-    return {name: tuple(names) for names in joined.values() for name in names}
+def _add_memberships(memberships: Memberships, plan: ForwardingPlan) -> None:
+    for name, network in plan.topology.networks.items():
+        if network.dhcp is not None:
+            membership = Membership(plan.tags[name], None, flood=False, learn=False, mesh=SERVICE)
+            for bridge in plan.bridges:
+                memberships[bridge, service_end(name)].append(membership)
 
 
-class _Files:
-    """The files of one network's service."""
+class _ServicePort(NamedTuple):
+    """A service whose port has a number. `clients` are the ports that receive its broadcasts."""
 
-    def __init__(
-        self,
-        topology: Topology,
-        name: str,
-        mtu: int,
-        known: Mapping[str, tuple[Reservation, ...]],
-        together: Iterable[str],
-    ) -> None:
-        network = topology.networks[name]
-        options = network.dhcp or Dhcp()
-        domains = {other: domain_of(other, topology.networks[other]) for other in together}
-        # A topology from an earlier release can have a subnet with which dnsmasq would not start.
-        addresses = [
-            address
-            for address in service_addresses(topology, name)
-            if address.subnet.version == 4 or address.subnet.prefixlen >= MIN_IPV6_PREFIX
-        ]
-        replies = NetworkReplies(topology, name, mtu)
-        routers = replies.routers
-        # Each subnet has its router: a tag marks its clients.
-        tags = {subnet: f"subnet{n}" for n, subnet in enumerate(routers, 1)} if len(routers) > 1 else {}
-        self.resolvers = options.resolvers
-        own = known.get(name, ())
-        clients = client_lines(replies, own)
-        self.reservations = _text(
-            _reservation(one, domains[name], has_options=one.mac in clients) for one in own
-        )
-        self.names = _text(
-            line
-            for other, domain in domains.items()
-            for line in _names(known.get(other, ()), domain, own=other == name)
-        )
-        self.settings = _text(
-            [
-                f"# {Owner(topology.name, f'networks/{name}').text}",
-                *("no-resolv", "no-hosts", "no-poll", "domain-needed", "no-ping", "dhcp-authoritative"),
-                *("leasefile-ro", "dhcp-lease-max=65536", "quiet-dhcp", "quiet-dhcp6", "quiet-ra"),
-                # Without this option, dnsmasq finds a lease by its client identifier, which any client can
-                # forge.
-                "dhcp-ignore-clid",
-                # An endpoint without a DNS name could otherwise register any name.
-                "dhcp-ignore-names",
-                # The host's resolvers would reveal the names of the site's private addresses.
-                "bogus-priv" if "host" in options.resolvers else "",
-                *(f"interface={DEVICE}", "except-interface=lo", "bind-dynamic"),
-                *([f"server=127.0.0.1#{RELAY_PORT}"] if options.resolvers else []),
-                f"domain={domains[name]}",
-                *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
-                *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),
-                f"dhcp-duid=0,{topology.service_mac(name)}",
-                *_ranges(addresses, tags, lease_time_of(network, None)),
-                *_advertisements(
-                    mtu,
-                    [one for one in addresses if one.subnet.version == 6],
-                    default_route=has_default_route(network, None),
-                ),
-            ]
-        )
-        six = [f"[{one.address}]" for one in addresses if one.subnet.version == 6]
-        self.options = _text(
-            [
-                f"option6:domain-search,{domains[name]}",
-                f"option6:dns-server,{','.join(six[:MAX_IPV6_LEASES])}" if six else "",
-                *subnet_lines(replies, options, tags),
-                *(line for lines in clients.values() for line in lines),
-            ]
-        )
+    bridge: str
+    network: str
+    service: SwitchService
+    clients: tuple[int, ...]
 
 
-def _text(lines: Iterable[str]) -> str:
-    return "".join(f"{line}\n" for line in lines if line)
+@step(_places, forwarding_plan, port_numbers)
+def _service_ports(
+    places: Sequence[ServicePlace], plan: ForwardingPlan, numbers: PortNumbers
+) -> list[_ServicePort]:
+    ports = []
+    for network, bridge, _ in places:
+        ofport = numbers.get((bridge, service_end(network)))
+        if ofport is None or bridge not in plan.paths[network].switches:
+            continue
+        owner = plan.owner(f"networks/{network}")
+        service = switch_service(plan.topology, network, plan.tags[network], ofport, owner)
+        switches = (branch.switch for branch in plan.branches(network, bridge))
+        clients = [switch for switch in switches if isinstance(plan.topology.nodes[switch], LinuxBridge)]
+        clients += [end for end in plan.attached_ends(network, bridge) if end in plan.ends]
+        ports.append(_ServicePort(bridge, network, service, numbers_towards(numbers, bridge, clients)))
+    return ports
 
 
-def _reservation(one: Reservation, domain: str, *, has_options: bool) -> str:
-    """A line of a dhcp-hostsfile.
-
-    It takes one IPv4 address: the first. The name has its domain, since dnsmasq (2.90, option.c) reads a lone
-    'ignore' as a setting, and '7' or '30m' as the time of a lease.
-    """
-    four = [str(address) for address in one.addresses if address.version == 4][:1]
-    six = [f"[{address}]" for address in one.addresses if address.version == 6][-MAX_IPV6_LEASES:]
-    tags = [f"set:{OWN_OPTIONS}", f"set:{client_tag(one)}"] if has_options else []
-    name = [f"{one.name}.{domain}"] if one.name else []
-    lease_time = [one.options.lease_time] if one.options and one.options.lease_time else []
-    return ",".join([one.mac, *tags, *four, *six, *name, *lease_time]) if four or six else ""
+def _add_flood_lists(networks: SwitchNetworks, ports: Sequence[_ServicePort]) -> None:
+    for bridge, name, _, clients in ports:
+        network = networks[bridge, name]
+        networks[bridge, name] = replace(network, split=(*network.split, (SERVICE, clients)))
 
 
-def _names(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
-    """Lines as in hosts(5). Names of other networks need their domain."""
-    for one in known:
-        if one.name:
-            short = f" {one.name}" if own else ""
-            yield from (f"{address} {one.name}.{domain}{short}" for address in one.addresses)
+@step(_service_ports)
+def _service_macs(ports: Sequence[_ServicePort]) -> list[MacLocation]:
+    return [
+        MacLocation(network, service.mac, service_end(network), bridge, service.owner, (bridge,))
+        for bridge, network, service, _ in ports
+    ]
 
 
-def _ranges(
-    addresses: Iterable[ServiceAddress], tags: Mapping[AnyNetwork, str], lease_time: str
-) -> Iterator[str]:
-    """The subnets, from which reserved addresses alone are given. tags: subnet -> what marks its clients."""
-    for one in addresses:
-        mask = one.subnet.netmask if one.subnet.version == 4 else one.subnet.prefixlen
-        tag = f"set:{tags[one.subnet]}," if one.subnet in tags else ""
-        yield f"dhcp-range={tag}{one.subnet.network_address},static,{mask},{lease_time}"
+@step(_service_ports)
+def _bridge_services(ports: Sequence[_ServicePort]) -> dict[str, tuple[SwitchService, ...]]:
+    by_bridge = defaultdict[str, list[SwitchService]](list)
+    for port in sorted(ports, key=attrgetter("service.tag")):
+        by_bridge[port.bridge].append(port.service)
+    return {bridge: tuple(services) for bridge, services in by_bridge.items()}
 
 
-def _advertisements(mtu: int, addresses: Sequence[ServiceAddress], *, default_route: bool) -> Iterator[str]:
-    """Yield the settings of router advertisements. The lifetime 0 gives clients no default route."""
-    if addresses:
-        lifetime = ROUTER_SECONDS if default_route and any(one.routed for one in addresses) else 0
-        yield "enable-ra"
-        yield f"ra-param={DEVICE},mtu:{mtu},0,{lifetime}"
+HOOKS = CompileHooks(
+    devices=Amendment(_add_devices, _places, order=20),
+    memberships=Amendment(_add_memberships, forwarding_plan),
+    macs=_service_macs,
+    networks=Amendment(_add_flood_lists, _service_ports),
+    switch_fields={"services": _bridge_services},
+    state_fields={"services": Step(compile_services, LAYOUT, _places)},
+)

@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, Memberships
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import HEARTBEATS, LAYOUT, local_layout, uplink_nodes
+from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
+from vswitchctl.compiler.wiring import host_wiring
+from vswitchctl.compiler.wiring_builder import HOST_END, Wiring, WiringBuilder
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
-from vswitchctl.features.nat.compile import NatPlan
-from vswitchctl.model.state.resources import AnsweredGateway, Facts, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.switch import LanGateway, LanWatch, Switch
+from vswitchctl.features.nat.compile_translations import NatPlan, bridge_translations, nat_plan
+from vswitchctl.model.device_names import device_name
+from vswitchctl.model.document.derived_macs import vlan_probe_station
+from vswitchctl.model.state.resources import AnsweredGateway, OvsPortSpec, Owner, PortKey
+from vswitchctl.model.switch import LanGateway, LanWatch, Membership, SwitchNat, VlanResponder
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph.paths import Forwarding, Wires, wires
+from vswitchctl.topology.graph.paths import Forwarding, Wires, pair, wires
 from vswitchctl.topology.queries.routing import routed_subnets
-
-OfPorts = Mapping[tuple[str, str], int]
-"""(bridge, end or switch behind a port) -> its OpenFlow number."""
 
 
 def heartbeat_end(uplink: str) -> str:
@@ -65,18 +72,25 @@ class LanPlan:
             for uplink in links.lans[network]
             if (bridge := attached.get(uplink, "")) in bridges
         ]
-        self._at = {(place.uplink, place.network) for place in self._places}
         self.watched = {
             uplink: (bridge, network)
             for uplink, network in watched.items()
             if (bridge := links.attached[network][uplink]) in bridges
         }
 
-    def leads(self, end: str, network: str) -> bool:
-        """Whether an end is an uplink to a LAN where the network has a gateway."""
-        return (end, network) in self._at
+    def amend_memberships(self, memberships: Memberships) -> None:
+        """Mark the ports that lead to a LAN with a gateway, and add the heartbeat ports to their networks."""
+        gateway_tags = defaultdict[tuple[str, str], set[int]](set)
+        for place in self._places:
+            for end in (place.uplink, HOST_END.format(place.uplink)):
+                gateway_tags[place.bridge, end].add(self._tags[place.network])
+        for port, tags in gateway_tags.items():
+            memberships[port] = [member._replace(gateway=member.tag in tags) for member in memberships[port]]
+        for uplink, (bridge, network) in self.watched.items():
+            membership = Membership(self._tags[network], None, flood=False, learn=False, gateway=True)
+            memberships[bridge, heartbeat_end(uplink)].append(membership)
 
-    def gateways(self, bridge: str, ofports: OfPorts) -> Iterator[LanGateway]:
+    def gateways(self, bridge: str, ofports: PortNumbers) -> Iterator[LanGateway]:
         """The gateways at the uplinks of a bridge that have a number."""
         for place in self._places:
             ofport = ofports.get((bridge, place.uplink))
@@ -100,7 +114,7 @@ class LanPlan:
             others=outer.others,
         )
 
-    def watches(self, bridge: str, ofports: OfPorts) -> Iterator[LanWatch]:
+    def watches(self, bridge: str, ofports: PortNumbers) -> Iterator[LanWatch]:
         """The ports with heartbeats of a bridge."""
         for uplink, (at, network) in self.watched.items():
             numbers = ofports.get((bridge, heartbeat_end(uplink))), ofports.get((bridge, uplink))
@@ -116,73 +130,152 @@ def _before(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] 
     return frozenset(mark(topology, other) for other in order[: order.index(uplink)])
 
 
-Heard = Mapping[tuple[str, int], frozenset[int]]
-"""(bridge, OpenFlow port of an uplink) -> the marks that are heard behind it."""
+@step(LAYOUT, local_layout, uplink_nodes)
+def _heartbeat_uplinks(
+    layout: Topology, local: Topology, uplinks: Mapping[str, Uplink]
+) -> list[tuple[str, str]]:
+    return list(heartbeats(layout, local)) if uplinks else []
 
 
-def heard_at_uplinks(
-    specs: Mapping[PortKey, OvsPortSpec], ports: Mapping[tuple[str, str], PortKey], facts: Facts
-) -> Heard:
-    """specs: the declared ports. ports: those that lead to ends and switches."""
-    found = {}
-    for key, marks in facts.heard.items():
-        spec = specs.get(key)
-        uplink = None if spec is None else ports.get((key.bridge, spec.owner.entity.removeprefix("nodes/")))
-        if uplink is not None and uplink in facts.ofports:
-            found[key.bridge, facts.ofports[uplink]] = marks
-    return found
+def _add_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str]]) -> None:
+    for uplink, bridge in uplinks:
+        _add_heartbeat_ports(builder, uplink, bridge)
 
 
-def answering(switches: tuple[Switch, ...], heard: Heard) -> tuple[Switch, ...]:
-    """The switches with the gateways that this host answers for: all hosts before it are silent.
+def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> None:
+    """Add the ports of an uplink's heartbeats: the two ends of a patch on one bridge.
 
-    It also translates by the pools of routers with that outer network (NAT).
+    Open vSwitch sends and hears them at the first, and the flows of the second lead to the uplink, which
+    may be a bond.
     """
-    if any(switch.lan_gateways for switch in switches):
-        switches = tuple(
-            replace(switch, lan_gateways=tuple(_answering(switch, heard))) if switch.lan_gateways else switch
-            for switch in switches
-        )
-    if not any(router.host for switch in switches for router in switch.nats):
-        return switches
-    tags = {gateway.tag for switch in switches for gateway in switch.lan_gateways if gateway.answers}
-    return tuple(
-        replace(
-            switch,
-            nats=tuple(replace(one, answers=one.tag in tags) if one.host else one for one in switch.nats),
-        )
-        if switch.nats
-        else switch
-        for switch in switches
-    )
+    if (bridge, uplink) not in builder.ports:
+        return
+    owner = Owner(builder.topology.name, f"nodes/{uplink}")
+    first, second = (device_name(builder.topology.name, uplink, f"{bridge}::{end}") for end in "ab")
+    number = mark(builder.topology.name, uplink)
+    builder.add_port(bridge, heartbeat_end(uplink), second, OvsPortSpec(owner, "patch", first))
+    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=number)
 
 
-def _answering(switch: Switch, heard: Heard) -> Iterator[LanGateway]:
-    for gateway in switch.lan_gateways:
-        there = heard.get((switch.name, gateway.ofport), frozenset())
-        answers = gateway.before is not None and gateway.before.isdisjoint(there)
-        yield replace(gateway, answers=answers) if answers else gateway
+@step(forwarding_plan, nat_plan)
+def _lan_plan(plan: ForwardingPlan, nats: NatPlan) -> LanPlan:
+    return LanPlan(plan.topology, plan.links, plan.tags, plan.paths, plan.site.bridges, nats)
 
 
-def answered(switches: Iterable[Switch], heard: Heard) -> frozenset[AnsweredGateway]:
-    """The gateways and outer addresses that are to be announced, whenever one of these values is new."""
+ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
+"""The marks of the hosts whose heartbeats arrive at an uplink, by the uplink's bridge and port number."""
+
+
+@step(host_wiring, port_numbers, HEARTBEATS, compare=True)
+def _received_heartbeats(
+    wiring: Wiring, numbers: PortNumbers, by_port: Mapping[PortKey, frozenset[int]]
+) -> ReceivedHeartbeats:
+    received = {}
+    for key, marks in by_port.items():
+        spec = wiring.ovs.ports.get(key)
+        ofport = None if spec is None else numbers.get((key.bridge, spec.owner.entity.removeprefix("nodes/")))
+        if ofport is not None:
+            received[key.bridge, ofport] = marks
+    return received
+
+
+@step(forwarding_plan, _lan_plan, port_numbers)
+def _standby_gateways(
+    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
+) -> dict[str, tuple[LanGateway, ...]]:
+    return {bridge: tuple(lans.gateways(bridge, numbers)) for bridge in plan.bridges}
+
+
+@step(_standby_gateways, _received_heartbeats)
+def bridge_gateways(
+    standby: Mapping[str, Sequence[LanGateway]], received: ReceivedHeartbeats
+) -> dict[str, tuple[LanGateway, ...]]:
+    """Return the gateways of each bridge. A gateway is active if all hosts before this host are silent."""
+
+    def with_role(bridge: str, gateway: LanGateway) -> LanGateway:
+        alive = received.get((bridge, gateway.ofport), frozenset())
+        is_active = gateway.before is not None and gateway.before.isdisjoint(alive)
+        return replace(gateway, answers=True) if is_active else gateway
+
+    return {
+        bridge: tuple(with_role(bridge, gateway) for gateway in gateways)
+        for bridge, gateways in standby.items()
+    }
+
+
+@step(forwarding_plan, _lan_plan, port_numbers)
+def _watches(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers) -> dict[str, tuple[LanWatch, ...]]:
+    return {bridge: tuple(lans.watches(bridge, numbers)) for bridge in plan.bridges}
+
+
+@step(bridge_gateways, bridge_translations, _received_heartbeats)
+def _active_addresses(
+    by_bridge: Mapping[str, Sequence[LanGateway]],
+    nats: Mapping[str, Sequence[SwitchNat]],
+    received: ReceivedHeartbeats,
+) -> frozenset[AnsweredGateway]:
+    """Return the gateways and outer addresses of this host. The daemon announces each new entry."""
     return frozenset(
-        one
-        for switch in switches
-        for gateway in switch.lan_gateways
-        for one in _answered(switch, gateway, heard)
+        entry
+        for bridge, gateways in by_bridge.items()
+        for gateway in gateways
+        for entry in _gateway_addresses(bridge, gateway, nats[bridge], received)
     )
 
 
-def _answered(switch: Switch, gateway: LanGateway, heard: Heard) -> Iterator[AnsweredGateway]:
-    place = switch.name, gateway.ofport, gateway.tag, gateway.gateway
+def _gateway_addresses(
+    bridge: str, gateway: LanGateway, nats: Sequence[SwitchNat], received: ReceivedHeartbeats
+) -> Iterator[AnsweredGateway]:
+    place = bridge, gateway.ofport, gateway.tag, gateway.gateway
+    routers = [router for router in nats if router.tag == gateway.tag]
     if gateway.answers:
-        there = heard.get((switch.name, gateway.ofport), frozenset())
-        routers = [router for router in switch.nats if router.tag == gateway.tag]
+        alive = received.get((bridge, gateway.ofport), frozenset())
         macs = {hop.mac for router in routers for hop in router.hops} | {router.host for router in routers}
         addresses = *gateway.addresses, *((4, address) for address in gateway.pool)
-        yield AnsweredGateway(gateway.owner, *place, addresses, there, tuple(sorted(macs)))
-    for router in switch.nats if gateway.own else ():
-        for one in router.floating:
-            if router.tag == gateway.tag and one.address in gateway.own:
-                yield AnsweredGateway(router.owner, *place, ((4, one.address),), frozenset())
+        yield AnsweredGateway(gateway.owner, *place, addresses, alive, tuple(sorted(macs)))
+    for router in routers:
+        for floating in router.floating:
+            if floating.address in gateway.own:
+                yield AnsweredGateway(router.owner, *place, ((4, floating.address),), frozenset())
+
+
+@step(forwarding_plan, uplink_nodes, local_layout)
+def _vlan_responders(
+    plan: ForwardingPlan, uplinks: Mapping[str, Uplink], local: Topology
+) -> dict[str, VlanResponder]:
+    """Return the VLANs that each uplink of this host shares with other uplinks."""
+    responders = {}
+    for name in uplinks.keys() & local.nodes.keys():
+        vids = tuple(
+            uplinks[name].trunk.get(network)
+            for network, lans in sorted(plan.links.lans.items())
+            if name in lans and any(other != name and lan == lans[name] for other, lan in lans.items())
+        )
+        if vids:
+            responders[name] = VlanResponder(vlan_probe_station(plan.topology.name, name), vids)
+    return responders
+
+
+@step(LAYOUT, host_wiring)
+def _lan_uplinks(topology: Topology, wiring: Wiring) -> dict[PortKey, tuple[str, str, str]]:
+    """The uplinks to LANs of several hosts that are ports here."""
+    uplinks = {name for name, node in topology.nodes.items() if type(node) is Uplink}
+    if not uplinks:
+        return {}
+    here = {
+        end: (bridge, wiring.bonds.get((bridge, end), key))
+        for (bridge, end), key in wiring.ports.items()
+        if end in uplinks
+    }
+    lans = wires(topology).lans.values() if here else ()
+    shared = {uplink for uplinks in lans for uplink in uplinks}
+    return {key: (topology.name, *pair(bridge, end)) for end, (bridge, key) in here.items() if end in shared}
+
+
+HOOKS = CompileHooks(
+    devices=Amendment(_add_devices, _heartbeat_uplinks, order=10),
+    memberships=Amendment(lambda memberships, lans: lans.amend_memberships(memberships), _lan_plan),
+    port_fields={"responder": _vlan_responders},
+    switch_fields={"lan_gateways": bridge_gateways, "lan_watches": _watches},
+    state_fields={"answered": _active_addresses, "lan_uplinks": _lan_uplinks},
+)

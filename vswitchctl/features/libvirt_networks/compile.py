@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
+from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import (
@@ -17,7 +18,6 @@ from vswitchctl.model.state.members import (
 from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
 from vswitchctl.topology.members import OTHER_TENANT
-from vswitchctl.topology.queries.libvirt_networks import own_networks  # noqa: F401
 
 TAKEN: Final = (
     "libvirt already has a network named '{}' that vswitchctl did not create; give the topology's network "
@@ -152,3 +152,6 @@ def network_states(
                 iter(domains.silent.values()), "the daemon is not configured to connect to libvirt"
             )
     return pending, {owner: Remark("pending", why) for owner, why in found.items()}
+
+
+HOOKS = CompileHooks()

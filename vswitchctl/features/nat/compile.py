@@ -1,293 +1,67 @@
-"""Compiles the address translation (NAT) of routers, for the bridges with their outer networks. Pure."""
+"""Place the NAT routers on the bridges, according to the gateway role and the kernel of this host."""
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Network, collapse_addresses, ip_address, ip_network
-from operator import attrgetter
-from typing import NamedTuple
+from itertools import chain
 
-from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.compiler.port_masks import port_masks
-from vswitchctl.features.acl.compile import PROTOCOLS
-from vswitchctl.features.routing.compile import declared_macs
-from vswitchctl.model.document.nat import Range, pool_range
-from vswitchctl.model.state.resources import OvsState, Owner
-from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, Switch, SwitchNat
-from vswitchctl.model.topology import Router, Topology
-from vswitchctl.topology.graph.paths import Forwarding, Wires
-from vswitchctl.topology.queries.hashed_numbers import router_numbers
-from vswitchctl.topology.queries.nat import (
-    floating_target,
-    forward_address,
-    inner_address,
-    leaves_by_an_endpoint,
-    outer_ranges,
-    sharing_routers,
-    target,
-)
-from vswitchctl.topology.queries.routing import is_routed, outer_router, uplinks_of
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.feature_hooks import CompileHooks, MacLocation
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import MISSING_MODULES, SYSTEM_DATAPATH
+from vswitchctl.compiler.wiring import host_wiring
+from vswitchctl.compiler.wiring_builder import Wiring
+from vswitchctl.features.lan.compile import bridge_gateways
+from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops, bridge_translations
+from vswitchctl.model.switch import LanGateway, SwitchNat
 
 
-class OuterHop(NamedTuple):
-    """A next hop of a router in its outer network.
-
-    mac: stands for it while the router's packets are not translated. onward, asked: as of `NatHop`. end: the
-    endpoint that it is, or an uplink that leads to it.
-    """
-
-    router: str
-    mac: int
-    onward: int
-    end: str
-    asked: bool
-    owner: Owner
-
-
-def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
-    """Next hops in an outer network, for each of its routers and behind each uplink."""
-    names = sharing_routers(topology).get(network, ())
-    ends = _ends(topology, network) if names else {}
-    for name in names:
-        router = topology.routers[name]
-        owner, macs = Owner(topology.name, f"routers/{name}"), declared_macs(router)
-        for via in dict.fromkeys(route.via for route in router.routes):
-            if not is_routed(topology.networks[network], via):
-                continue
-            mac = mac_number(topology.nat_hop_mac(name, via))
-            if via in ends:
-                onward = mac_number(topology.endpoint_mac(ends[via]))
-                yield OuterHop(name, mac, onward, ends[via], asked=False, owner=owner)
-                continue
-            onward = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
-            for uplink in uplinks_of(topology, network):
-                yield OuterHop(name, mac, onward, uplink, via not in macs, owner)
+@step(forwarding_plan, attached_outer_hops)
+def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]) -> list[MacLocation]:
+    """Locate the next hops in outer networks, so that other bridges forward to the bridge that translates."""
+    locations = []
+    for network, hops in outer.items():
+        attached, lans = plan.paths[network].attached, plan.links.lans.get(network, {})
+        translating = {(attached[hop.end], hop.mac) for hop in hops}
+        for hop in hops:
+            end, switch = ("", lans[hop.end]) if hop.end in lans else (hop.end, attached[hop.end])
+            bridges = [bridge for bridge in plan.bridges_of(network) if (bridge, hop.mac) not in translating]
+            locations.append(MacLocation(network, hop.mac, end, switch, hop.owner, bridges))
+    return locations
 
 
-def _ends(topology: Topology, network: str) -> dict[str, str]:
+@step(host_wiring, SYSTEM_DATAPATH, MISSING_MODULES, compare=True)
+def _missing_modules(
+    wiring: Wiring, system_datapath: bool, modules: frozenset[str]
+) -> dict[str, frozenset[str]]:
+    """Return the modules of NAT helpers that each bridge on the kernel datapath cannot use."""
     return {
-        text.partition("/")[0]: end
-        for end, interface in topology.endpoints().items()
-        if interface.network == network
-        for text in interface.ip
+        name: modules
+        for name, bridge in wiring.ovs.bridges.items()
+        if system_datapath and bridge.datapath_type == "system"
     }
 
 
-class OnLan(NamedTuple):
-    """Outer addresses of a network on a physical LAN: see `LanGateway`."""
-
-    pool: tuple[int, ...] = ()
-    own: tuple[int, ...] = ()
-    others: tuple[int, ...] = ()
-
-
-class NatPlan:
-    """The translations of all routers, without the ports of bridges. here: the bridges of this host."""
-
-    def __init__(
-        self,
-        topology: Topology,
-        tags: Mapping[str, int],
-        zones: Mapping[str, int],
-        links: Wires,
-        paths: Mapping[str, Forwarding],
-        here: Collection[str],
-    ) -> None:
-        numbers = router_numbers(topology)
-        self._entries = {network: links.entry_bridges([network]) for network in sharing_routers(topology)}
-        self._of = {
-            network: {
-                name: _at_hosts(
-                    replace(_router(topology, name, numbers, tags, zones), lan=bool(links.lans.get(network))),
-                    *(topology, network, links, paths, here),
-                )
-                for name in names
-            }
-            for network, names in sharing_routers(topology).items()
-        }
-
-    def on_lan(self, network: str) -> OnLan:
-        """The outer addresses of all its routers."""
-        routers = self._of.get(network, {}).values()
-        floating = [one for router in routers for one in router.floating if not one.pooled]
-        single = {one.address for one in floating}
-        return OnLan(
-            tuple(
-                sorted(address for router in routers for address in router.single if address not in single)
-            ),
-            tuple(sorted(one.address for one in floating if not one.elsewhere)),
-            tuple(sorted(one.address for one in floating if one.elsewhere)),
+@step(bridge_translations, bridge_gateways, _missing_modules)
+def _nats(
+    translations: Mapping[str, Sequence[SwitchNat]],
+    gateways: Mapping[str, Sequence[LanGateway]],
+    missing: Mapping[str, frozenset[str]],
+) -> dict[str, tuple[SwitchNat, ...]]:
+    """Return the NAT routers of each bridge. On a shared LAN, only the active gateway host uses the pool."""
+    active_tags = {gateway.tag for gateway in chain.from_iterable(gateways.values()) if gateway.answers}
+    return {
+        bridge: tuple(
+            replace(
+                router,
+                answers=not router.host or router.tag in active_tags,
+                missing_modules=missing.get(bridge, frozenset()),
+            )
+            for router in routers
         )
-
-    def at(self, bridge: str, hops: Mapping[str, list[NatHop]]) -> Iterator[SwitchNat]:
-        """The translations at a bridge: where packets enter an outer network. hops: by router."""
-        for network, bridges in self._entries.items():
-            for name, router in self._of[network].items() if bridge in bridges else ():
-                found = tuple(sorted(hops.get(name, ())))
-                yield replace(router, hops=found) if found else router
-
-
-def _router(
-    topology: Topology,
-    name: str,
-    numbers: Mapping[str, int],
-    tags: Mapping[str, int],
-    zones: Mapping[str, int],
-) -> SwitchNat:
-    router = topology.routers[name]
-    network = router.outside or ""
-    ranges = [addresses for addresses, _ in outer_ranges(router)]
-    gateways = {int(ip_address(text)) for text in topology.networks[network].gateway}
-    parts = (part for addresses in ranges for part in _apart(addresses, gateways))
-    prefixes = {prefix for part in parts for prefix in part.prefixes}
-    single = {one for addresses in ranges for one in range(addresses.first, addresses.last + 1)}
-    floating = tuple(_floating(topology, router))
-    assigned = {one.number for one in floating}
-    return SwitchNat(
-        numbers[name],
-        Owner(topology.name, f"routers/{name}"),
-        numbers[outer_router(network)],
-        tags[network],
-        mac_number(topology.gateway_mac(network)),
-        zones[f"routers/{name}"],
-        (),
-        None if router.nat is None else pool_range(router.nat),
-        floating,
-        tuple(_forwards(topology, router)),
-        tuple(sorted(prefixes)),
-        tuple(sorted(single - gateways)),
-        inside=_inside_prefixes(topology, router, prefixes),
-        unassigned=tuple(
-            (pool_range(address).first, number)
-            for number, address in enumerate(router.floating, 1)
-            if number not in assigned
-        ),
-    )
-
-
-def _inside_prefixes(
-    topology: Topology, router: Router, outer_prefixes: Iterable[Prefix]
-) -> tuple[Prefix, ...]:
-    """Return the IPv4 prefixes that are behind a router, and not on the side of its outer network.
-
-    These prefixes are the subnets of the router's networks, and the destinations of its routes that have an
-    inside next hop. The longest prefix decides, as in routing. A default route is ignored, because it does
-    not show on which side an address is.
-    """
-    outer_network = topology.networks[router.outside or ""]
-    routes = [(route.to, is_routed(outer_network, route.via)) for route in router.routes]
-    subnets = [(text, False) for name in router.networks for text in topology.networks[name].subnets]
-    # If two entries have the same prefix, the later entry decides.
-    is_outside = {
-        prefix: outside
-        for text, outside in (*routes, *subnets, *((text, True) for text in outer_network.subnets))
-        if isinstance(prefix := ip_network(text), IPv4Network) and prefix.prefixlen
+        for bridge, routers in translations.items()
     }
-    is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
-    inside: list[IPv4Network] = []
-    for prefix in sorted(is_outside, key=lambda prefix: (prefix.network_address, prefix.prefixlen)):
-        # The list is sorted and free of overlaps, so only one of its entries can contain the prefix.
-        position = bisect_right(inside, prefix.network_address, key=attrgetter("network_address"))
-        covered = position > 0 and prefix.subnet_of(inside[position - 1])
-        if covered and is_outside[prefix]:
-            inside[position - 1 : position] = sorted(inside[position - 1].address_exclude(prefix))
-        elif not covered and not is_outside[prefix]:
-            inside.insert(position, prefix)
-    return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in collapse_addresses(inside))
 
 
-def _apart(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
-    """The same addresses, with a gateway among them by itself: it has flows of its own in route."""
-    first = addresses.first
-    for gateway in sorted(one for one in gateways if one in addresses):
-        if first < gateway:
-            yield Range(first, gateway - 1)
-        yield Range(gateway, gateway)
-        first = gateway + 1
-    if first <= addresses.last:
-        yield Range(first, addresses.last)
-
-
-def _at_hosts(
-    router: SwitchNat,
-    topology: Topology,
-    network: str,
-    links: Wires,
-    paths: Mapping[str, Forwarding],
-    here: Collection[str],
-) -> SwitchNat:
-    """The router with the hosts that translate, where several are on the LAN of its outer network."""
-    lans = links.lans.get(network, {})
-    declared = topology.routers[router.owner.entity.removeprefix("routers/")]
-    if not lans or leaves_by_an_endpoint(topology, declared):
-        return router
-    forwarded = {address for forward in router.forwards for address, _ in forward.targets}
-    bridges = {
-        inner: switch
-        for end, interface in topology.endpoints().items()
-        if interface.network in declared.networks
-        if (inner := inner_address(topology, end)) is not None
-        if (switch := links.attached[interface.network].get(end)) is not None
-    }
-    floating = []
-    for one in router.floating:
-        uplink = _way_out(bridges.get(one.inner), paths[network], lans)
-        if uplink is None or one.inner in forwarded:
-            floating.append(one._replace(pooled=True))
-            continue
-        mac = mac_number(topology.lan_gateway_mac(network, uplink))
-        floating.append(one._replace(elsewhere=0 if paths[network].attached[uplink] in here else mac))
-    host = mac_number(topology.nat_host_mac(network))
-    return replace(router, floating=tuple(floating), host=host)
-
-
-def _way_out(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> str | None:
-    """The uplink by which packets from a switch reach the LAN."""
-    found = {paths.attached[uplink]: uplink for uplink in lans if uplink in paths.attached}
-    for lan in sorted(set(lans.values())):
-        at = switch
-        while at is not None and at not in found:
-            at = paths.next_hop.get((at, lan))
-        if at is not None:
-            return found[at]
-    return None
-
-
-def _floating(topology: Topology, router: Router) -> Iterator[FloatingNat]:
-    for number, address in enumerate(router.floating, 1):
-        found = floating_target(topology, router, address)
-        if found is not None:
-            yield FloatingNat(number, pool_range(address).first, found.address)
-
-
-def _forwards(topology: Topology, router: Router) -> Iterator[ForwardNat]:
-    for number, forward in enumerate(router.forwards, 1):
-        address = forward_address(router, forward)
-        found = [target(topology, router, text) for text in forward.to]
-        targets = tuple((one.address, one.port) for one in found if one is not None)
-        if address is not None and targets:
-            masks = tuple(port_masks([forward.port]))
-            yield ForwardNat(number, address, PROTOCOLS[forward.protocol], masks, targets)
-
-
-def with_missing_modules(
-    switches: Iterable[Switch], ovs: OvsState, modules: frozenset[str]
-) -> tuple[Switch, ...]:
-    """Tell the routers on the kernel datapath which modules of NAT helpers they cannot use."""
-    return tuple(
-        replace(switch, nats=tuple(replace(router, missing_modules=modules) for router in switch.nats))
-        if switch.nats and ovs.bridges[switch.name].datapath_type == "system"
-        else switch
-        for switch in switches
-    )
-
-
-def hops_by_router(hops: Iterable[tuple[str, NatHop]]) -> dict[str, list[NatHop]]:
-    """Router -> its next hops behind a bridge."""
-    found = defaultdict[str, list[NatHop]](list)
-    for name, hop in hops:
-        found[name].append(hop)
-    return found
+HOOKS = CompileHooks(macs=_next_hop_macs, switch_fields={"nats": _nats})

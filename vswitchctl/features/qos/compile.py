@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
-from vswitchctl.features.qos.compile_queues import queue_number
+from vswitchctl.compiler.cache import ITEMS, Items, step
+from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
+from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, SwitchNetworks
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import LAYOUT, METERS
+from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
+from vswitchctl.features.qos.compile_queues import port_queues, queue_number, queue_remarks
 from vswitchctl.model.document.qos import BothWays, burst_bits, dscp_number, rate_bits
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits
-from vswitchctl.model.topology import Qos, Topology
+from vswitchctl.model.topology import Interface, Network, Qos, Topology, Uplink
 
 BURST_PART = 4
 """Divisor of the rate: the default burst is a quarter of a second. A TCP sender that loses the end of a
@@ -22,20 +29,38 @@ HEADER = 18
 """Octets of an Ethernet header and an 802.1Q tag: meters count them, the MTU does not."""
 
 
-def port_limits(topology: Topology, meters: Mapping[str, int], end: str) -> PortLimits | None:
-    """The limits of the port that leads to 'node:interface' or to an uplink, or None where it has none."""
+def port_limits(
+    topology: Topology, meters: Mapping[str, int], end: str, items: Items | None = None
+) -> PortLimits | None:
+    """Return the limits of the port that leads to an interface or an uplink, or None if it has no limits."""
     interface = topology.interface(end)
     profile = topology.qos.get(interface.qos or "") if interface is not None else None
-    marked = profile is not None and profile.dscp is not None
-    if end not in meters and not marked:
+    if end not in meters and (profile is None or profile.dscp is None):
         return None
-    storm = topology.storm(end)
-    entity = f"nodes/{end}" if interface is None else f"interfaces/{end}"
-    frame = 8 * (topology.endpoint_mtu(end) + HEADER) if interface is not None else 0
+    peer = interface or topology.nodes.get(end)
+    if not isinstance(peer, (Interface, Uplink)):
+        return None
+    number = meters[end] if profile is not None and profile.min_rate is not None else meters.get(end, 0)
+    network = topology.networks.get(peer.network or "")
+    return (items or Items()).get(end, _limits, topology.name, end, peer, network, profile, number)
+
+
+def _limits(
+    topology: str,
+    end: str,
+    peer: Interface | Uplink,
+    network: Network | None,
+    profile: Qos | None,
+    number: int,
+) -> PortLimits:
+    storm = peer.storm if network is None else peer.storm.over(network.storm)
+    entity, frame = f"nodes/{end}", 0
+    if isinstance(peer, Interface) and network is not None:
+        entity, frame = f"interfaces/{end}", 8 * ((peer.mtu or network.mtu) + HEADER)
     profile = profile or Qos()
     return PortLimits(
-        Owner(topology.name, entity),
-        meters.get(end, 0),
+        Owner(topology, entity),
+        number,
         rate_from=_rate(profile, frame, inbound=False),
         packets_from=_packets(_way(profile.max_pps, inbound=False)),
         rate_to=None if profile.mechanism == "queue" else _rate(profile, frame, inbound=True),
@@ -44,7 +69,7 @@ def port_limits(topology: Topology, meters: Mapping[str, int], end: str) -> Port
         multicast=_packets(storm.multicast),
         unknown_unicast=_packets(storm.unknown_unicast),
         dscp=None if profile.dscp is None else dscp_number(profile.dscp),
-        queue=0 if profile.min_rate is None else queue_number(meters[end]),
+        queue=0 if profile.min_rate is None else queue_number(number),
     )
 
 
@@ -76,3 +101,48 @@ def _rate(profile: Qos, frame: int, inbound: bool) -> Limit | None:
 
 def _packets(rate: int | None) -> Limit | None:
     return None if rate is None else Limit(rate, max(rate // BURST_PART, 1))
+
+
+@step(ITEMS, LAYOUT, METERS, port_numbers)
+def _port_limits(
+    items: Items, layout: Topology, meters: Mapping[str, int], ports: PortNumbers
+) -> dict[str, PortLimits | None]:
+    marks_packets = any(profile.dscp is not None for profile in layout.qos.values())
+    return {
+        end: port_limits(layout, meters, end, items) for _, end in ports if marks_packets or end in meters
+    }
+
+
+@step(LAYOUT, all_endpoints)
+def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> list[str]:
+    return [end for end in endpoints if limits_what_comes_in(layout, end)] if layout.qos else []
+
+
+@step(forwarding_plan, port_numbers, _limited_receivers)
+def _links_to_limits(
+    plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
+) -> dict[tuple[str, str], tuple[int, ...]]:
+    """Return the links of each broadcast tree, if another bridge has a rate-limited endpoint in the tree."""
+    if not receivers:
+        return {}
+    return {
+        (bridge, network): numbers_towards(
+            numbers, bridge, (branch.switch for branch in plan.branches(network, bridge))
+        )
+        for network, paths in plan.paths.items()
+        for bridge in plan.bridges_of(network)
+        if any(paths.attached.get(end, bridge) != bridge for end in receivers)
+    }
+
+
+def _flood_separately(networks: SwitchNetworks, links: Mapping[tuple[str, str], tuple[int, ...]]) -> None:
+    for place, ofports in links.items():
+        networks[place] = replace(networks[place], apart=ofports)
+
+
+HOOKS = CompileHooks(
+    ovs_port_fields={"queues": port_queues},
+    port_fields={"limits": _port_limits},
+    networks=Amendment(_flood_separately, _links_to_limits),
+    remarks=queue_remarks,
+)

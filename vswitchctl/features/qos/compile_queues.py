@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
-from vswitchctl.compiler.wiring import Wiring, datapath_type
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.inputs import HOME_HOST, HOST, LAYOUT, METERS, SYSTEM_DATAPATH
+from vswitchctl.compiler.wiring import host_wiring
+from vswitchctl.compiler.wiring_builder import Wiring, datapath_type
 from vswitchctl.features.qos.guaranteed_rates import (
     NO_QUEUES,
     WITHOUT_QUEUES,
@@ -17,10 +20,9 @@ from vswitchctl.features.qos.guaranteed_rates import (
     queued_ports,
     unqueued,
 )
-from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.queue import Guarantee, QueuesSpec
-from vswitchctl.model.state.resources import Facts, OvsState, Owner, Remark
+from vswitchctl.model.state.resources import Facts, Owner, PortKey, Remark
 from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.topology.queries.current_hosts import expected
 
@@ -44,21 +46,7 @@ class _Queues:
     remarks: Mapping[Owner, Remark] = field(default_factory=dict)
 
 
-class QueueCompiler:
-    """Incremental compiler of the ports' queues: they are computed once for a topology."""
-
-    def __init__(self) -> None:
-        self._queues, self._wiring = Latest(_queues), Latest(_with_queues)
-
-    def compile(
-        self, wiring: Wiring, topology: Topology, facts: Facts, home: str, numbers: Mapping[str, int]
-    ) -> Wiring:
-        """Add queues; the same object where there are none. numbers: of interfaces with limits."""
-        queues = self._queues(topology, facts.host, home, facts.system_datapath, numbers)
-        result: Wiring = self._wiring(wiring, queues)
-        return result
-
-
+@step(LAYOUT, HOST, HOME_HOST, SYSTEM_DATAPATH, METERS)
 def _queues(
     topology: Topology, host: str, home: str, system_datapath: bool, numbers: Mapping[str, int]
 ) -> _Queues:
@@ -98,13 +86,16 @@ def _queues(
     )
 
 
-def _with_queues(wiring: Wiring, queues: _Queues) -> Wiring:
-    if not queues.ports and not queues.remarks:
-        return wiring
-    ports = dict(wiring.ovs.ports)
-    for at, spec in queues.ports.items():
-        key = wiring.bonds.get(at) or wiring.ports.get(at)
-        if key is not None:  # none where a virtual machine does not run
-            ports[key] = replace(ports[key], queues=spec)
-    remarks = {**queues.remarks, **wiring.remarks}
-    return replace(wiring, ovs=OvsState(wiring.ovs.bridges, ports), remarks=remarks)
+@step(host_wiring, _queues)
+def port_queues(wiring: Wiring, queues: _Queues) -> dict[PortKey, QueuesSpec]:
+    """Return the queues of each port. A VM that is not running has no port."""
+    return {
+        key: spec
+        for place, spec in queues.ports.items()
+        if (key := wiring.bonds.get(place) or wiring.ports.get(place)) is not None
+    }
+
+
+@step(_queues)
+def queue_remarks(queues: _Queues) -> Mapping[Owner, Remark]:
+    return queues.remarks

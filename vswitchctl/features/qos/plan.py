@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
-from vswitchctl.compiler.wiring import datapath_type
+from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.guaranteed_rates import (
     NO_QUEUES,

@@ -16,7 +16,7 @@ from functools import cache, partial
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import copies_to
-from vswitchctl.compiler.wiring import HOST_END
+from vswitchctl.compiler.wiring_builder import HOST_END
 from vswitchctl.features.nat.outer_addresses import Placement, placements
 from vswitchctl.features.routing.moved_addresses import Address, Audience, Holder, holders, moved
 from vswitchctl.memo import same

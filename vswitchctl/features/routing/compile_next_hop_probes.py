@@ -8,8 +8,14 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.compiler.switch_plan import SwitchPlan
-from vswitchctl.features.routing.compile import OutsideHop, connected, declared_macs, gateway_of
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan
+from vswitchctl.features.routing.compile_routers import (
+    OutsideHop,
+    RouterPlan,
+    connected,
+    declared_macs,
+    gateway_of,
+)
 from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.topology.queries.acl_verdicts import BITS
@@ -22,8 +28,11 @@ class NextHopProbes:
     that is connected to the port.
     """
 
-    def __init__(self, plan: SwitchPlan, ofports: Mapping[tuple[str, str], int]) -> None:
+    def __init__(
+        self, plan: ForwardingPlan, routing: RouterPlan, ofports: Mapping[tuple[str, str], int]
+    ) -> None:
         self._plan, self._ofports, self._topology = plan, ofports, plan.topology
+        self._routing = routing
         self._probes: dict[str, list[NextHopProbe]] = defaultdict(list)
         self._next_hops: dict[str | None, list[tuple[str, str]]] = defaultdict(list)
         for name, router in plan.topology.routers.items():
@@ -54,7 +63,7 @@ class NextHopProbes:
         endpoints: Mapping[str, str] | None = None
         for name, via in self._next_hops[network]:
             address, owner = ip_address(via), self._plan.owner(f"routers/{name}")
-            gateway = int(gateway_of(topology, network, address)), self._plan.gateways[tag]
+            gateway = int(gateway_of(topology, network, address)), self._routing.gateways[tag]
             unplaced = NextHopProbe("", owner, network, tag, address.version, int(address), gateway)
             mac = mac_number(macs.get(via) or topology.next_hop_mac(network, via))
             if mac in uplinks_by_mac:
@@ -98,7 +107,7 @@ class NextHopProbes:
 
         Each of these bridges learns the MAC address of the virtual IP separately.
         """
-        for entries, router in self._plan.routers:
+        for entries, router in self._routing.routers:
             if router.owner == probe.owner and any(
                 (route.tag, route.version, route.floating) == (probe.tag, probe.version, probe.address)
                 for route in router.routes
@@ -112,7 +121,7 @@ class NextHopProbes:
         """
         if probe.learned is not None:
             return
-        for router in self._plan.routers_of(probe.bridge):
+        for router in self._routing.by_bridge[probe.bridge]:
             for source in router.sources:
                 if (source.tag, source.version) == (probe.tag, probe.version):
                     first, length = source.prefix

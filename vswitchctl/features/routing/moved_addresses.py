@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 from typing import NamedTuple
 
 from vswitchctl.compiler.endpoints import mac_number, own_addresses
-from vswitchctl.compiler.wiring import HOST_END
+from vswitchctl.compiler.wiring_builder import HOST_END
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires

@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
+from vswitchctl.compiler.cache import Step, step
+from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks
+from vswitchctl.compiler.inputs import DEVICES, HOST, LAYOUT, TUNNEL_ENDS, local_layout, own_ofports
+from vswitchctl.compiler.switch_assembly import switches_for_meters
+from vswitchctl.compiler.wiring import host_wiring, ovs_state
+from vswitchctl.compiler.wiring_builder import Wiring, WiringBuilder
+from vswitchctl.features.tunnels.compile_underlay import underlay_state
+from vswitchctl.features.tunnels.forged_packets import host_tunnels, tunnel_guards
 from vswitchctl.model.document.placement import TunnelEnd, placement, tunnel_addresses, tunnel_ends
-from vswitchctl.model.state.resources import Owner, RouteSpec, TunnelEnds, TunnelSpec
+from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey, RouteSpec, TunnelEnds, TunnelSpec
 from vswitchctl.model.topology import Host, Topology, link_name
+from vswitchctl.topology.graph.paths import pair
 
 
 class Tunnel(NamedTuple):
@@ -76,3 +85,46 @@ def _way(host: Host, remote: str) -> RouteSpec:
     ways += [(ip_network(route.to), route.via) for route in host.routes]
     fitting = [(subnet.prefixlen, via) for subnet, via in ways if target in subnet]
     return RouteSpec(str(ip_network(target)), max(fitting, default=(0, ""))[1])
+
+
+@step(LAYOUT, local_layout, HOST)
+def _local_tunnels(layout: Topology, local: Topology, host: str) -> tuple[Topology, list[Tunnel]]:
+    return layout, list(tunnels(layout, local, host))
+
+
+def _add_ports(builder: WiringBuilder, local_tunnels: tuple[Topology, Sequence[Tunnel]]) -> None:
+    """Add the tunnel ports, and record what they need from the underlay."""
+    layout, ports = local_tunnels
+    for tunnel in ports:
+        spec = OvsPortSpec(tunnel.owner, tunnel.kind, tunnel=tunnel.spec)
+        builder.add_port(
+            tunnel.bridge, tunnel.towards, builder.device_name(tunnel.bridge, tunnel.towards), spec
+        )
+    if ports and builder.facts.host in layout.hosts:
+        in_userspace = {
+            name for name, bridge in builder.ovs.bridges.items() if bridge.datapath_type == "netdev"
+        }
+        builder.ends = tunnel_ends_of(layout, builder.facts.host, ports, in_userspace)
+
+
+@step(_local_tunnels, host_wiring)
+def _tunnel_ports(
+    local_tunnels: tuple[Topology, Sequence[Tunnel]], wiring: Wiring
+) -> dict[PortKey, tuple[str, str, str]]:
+    layout, ports = local_tunnels
+    return {
+        wiring.ports[tunnel.bridge, tunnel.towards]: (layout.name, *pair(tunnel.bridge, tunnel.towards))
+        for tunnel in ports
+    }
+
+
+_host_tunnels = Step(host_tunnels, TUNNEL_ENDS, DEVICES, compare=True)
+_guards = Step(tunnel_guards, _host_tunnels, switches_for_meters, ovs_state, own_ofports, compare=True)
+
+HOOKS = CompileHooks(
+    devices=Amendment(_add_ports, _local_tunnels, order=30),
+    flow_only_fields={"tunnel_guard": _guards},
+    state_fields={"tunnels": _tunnel_ports},
+    host_steps=(_host_tunnels,),
+    underlay=underlay_state,
+)

@@ -9,17 +9,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_interface
 from itertools import groupby
 from operator import attrgetter
+from typing import NamedTuple
 
+from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.flows import FlowCompiler
+from vswitchctl.compiler.inputs import APPS, DEVICES, OFPORTS, TUNNEL_ENDS
 from vswitchctl.model.device_names import underlay_bridge
 from vswitchctl.model.state.resources import (
     DesiredState,
     Device,
-    Facts,
-    NetlinkState,
     OvsBridgeSpec,
     OvsPortSpec,
-    OvsState,
     Owner,
     PortKey,
     RouteSpec,
@@ -35,49 +35,51 @@ def needs_bridge(ends: TunnelEnds) -> bool:
     return bool(ends.udp_ports)
 
 
-class UnderlayCompiler:
-    """Incremental compiler of a host's underlays: returns the same object while nothing changed."""
+class _UnderlayFacts(NamedTuple):
+    """The tunnel ends that can use their underlay device, and the state of those devices."""
 
-    def __init__(self, apps: Sequence[App]) -> None:
-        self._apps = apps
-        self._known: tuple[object, DesiredState] = None, DesiredState()
+    ends: Sequence[TunnelEnds]
+    ofports: Mapping[str, int | None]
+    devices: Mapping[str, Device | None]
+    pending: dict[Owner, str]
 
-    def compile(self, ends: Sequence[TunnelEnds], facts: Facts) -> DesiredState:
-        """ends: needs of each topology, in the order of their names; the first one owns what all share."""
-        bridges = {one.device: underlay_bridge(one.device) for one in ends if one.device}
-        numbers = {device: facts.ofports.get(PortKey(name, device)) for device, name in bridges.items()}
-        inputs = tuple(ends), numbers, {one.device: facts.devices.get(one.device) for one in ends}
-        pending = {
-            one.owner: why for one in ends if (why := _lacking(one, numbers.get(one.device), facts.devices))
-        }
-        if self._known[0] != (inputs, pending):
-            placed = [one for one in ends if _place(one, facts.devices) in ("", one.device)]
-            self._known = (inputs, pending), self._compile(placed, numbers, facts, pending)
-        return self._known[1]
 
-    def _compile(
-        self,
-        ends: Sequence[TunnelEnds],
-        numbers: dict[str, int | None],
-        facts: Facts,
-        pending: dict[Owner, str],
-    ) -> DesiredState:
-        desired = DesiredState(netlink=NetlinkState(), ovs=OvsState(), pending=pending)
-        by_device = attrgetter("device")
-        for device, sharing in groupby(sorted(ends, key=by_device), key=by_device):
-            if device:
-                _add(desired, device, list(sharing), facts.devices.get(device))
-                number = numbers[device]
-                if number is not None and underlay_bridge(device) in desired.ovs.bridges:
-                    self._add_flows(desired, underlay_bridge(device), number, ends)
-        return desired
+@step(TUNNEL_ENDS, OFPORTS, DEVICES, compare=True)
+def _underlay_facts(
+    ends: Sequence[TunnelEnds], ofports: Mapping[PortKey, int], devices: Mapping[str, Device]
+) -> _UnderlayFacts:
+    names = {end.device for end in ends if end.device}
+    numbers = {name: ofports.get(PortKey(underlay_bridge(name), name)) for name in names}
+    return _UnderlayFacts(
+        [end for end in ends if _place(end, devices) in ("", end.device)],
+        numbers,
+        {name: devices.get(name) for name in names},
+        {end.owner: reason for end in ends if (reason := _lacking(end, numbers.get(end.device), devices))},
+    )
 
-    def _add_flows(self, desired: DesiredState, bridge: str, number: int, ends: Iterable[TunnelEnds]) -> None:
-        spec = desired.netlink.underlays[bridge]
-        versions = tuple(sorted({ip_interface(address).version for address in spec.addresses}))
-        udp_ports = tuple(sorted({port for one in ends for port in one.udp_ports}))
-        switch = Switch(bridge, spec.owner, (), (), (), underlay=Underlay(number, versions, udp_ports))
-        desired.flows[bridge] = FlowCompiler(self._apps).compile(switch)
+
+@step(_underlay_facts, APPS)
+def underlay_state(facts: _UnderlayFacts, apps: Sequence[App]) -> DesiredState:
+    """Return the underlay of this host. The first topology in alphabetical order owns a shared resource."""
+    desired = DesiredState(pending=facts.pending)
+    by_device = attrgetter("device")
+    for device, sharing in groupby(sorted(facts.ends, key=by_device), key=by_device):
+        if device:
+            _add(desired, device, list(sharing), facts.devices[device])
+            number = facts.ofports[device]
+            if number is not None and underlay_bridge(device) in desired.ovs.bridges:
+                _add_flows(apps, desired, underlay_bridge(device), number, facts.ends)
+    return desired
+
+
+def _add_flows(
+    apps: Sequence[App], desired: DesiredState, bridge: str, number: int, ends: Iterable[TunnelEnds]
+) -> None:
+    spec = desired.netlink.underlays[bridge]
+    versions = tuple(sorted({ip_interface(address).version for address in spec.addresses}))
+    udp_ports = tuple(sorted({port for one in ends for port in one.udp_ports}))
+    switch = Switch(bridge, spec.owner, (), (), (), underlay=Underlay(number, versions, udp_ports))
+    desired.flows[bridge] = FlowCompiler(apps).compile(switch)
 
 
 def _add(desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], found: Device | None) -> None:

@@ -17,7 +17,7 @@ from tests.support.simulation.policies import document
 from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
-from vswitchctl.features.acl.compile import AclSets, acl_rules, distinct
+from vswitchctl.features.acl.compile_rules import AclSets, acl_rules, distinct
 from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs, over_budget
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims

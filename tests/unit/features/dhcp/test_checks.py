@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.samples.dhcp_site import dhcp_site, routes
 from vswitchctl.errors import Conflict
-from vswitchctl.features.dhcp.compile import ServiceCompiler, ServicePlace
+from vswitchctl.features.dhcp.compile_dnsmasq import ServicePlace, compile_services
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.topology import Topology
@@ -93,7 +93,7 @@ def test_a_nic_gets_no_route_to_the_network_of_another_nic() -> None:
         "ip": "10.2.0.11/24",
         "bridge": "br-site",
     }
-    (service,) = ServiceCompiler().compile(load(document), (ServicePlace("web", "br-site", "dhcp"),)).values()
+    (service,) = compile_services(load(document), (ServicePlace("web", "br-site", "dhcp"),)).values()
     assert ["set:own" in line for line in service.reservations.splitlines()] == [True, False]
     assert [line for line in service.options.splitlines() if "static-route" in line] == [
         "tag:!own,option:classless-static-route,10.2.0.0/24,10.1.0.1"

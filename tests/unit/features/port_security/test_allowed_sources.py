@@ -9,8 +9,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.compiler.endpoints import has_strangers, link_local, mac_number, own_addresses, port_security
-from vswitchctl.compiler.kept_ends import KeptEnds
+from vswitchctl.compiler.cache import Items
+from vswitchctl.compiler.endpoints import (
+    all_endpoints,
+    has_undeclared_macs,
+    link_local,
+    mac_number,
+    own_addresses,
+)
+from vswitchctl.features.port_security.compile import port_security
 from vswitchctl.model.switch import PortSecurity
 from vswitchctl.model.topology import Topology
 
@@ -37,7 +44,7 @@ def topology(**interfaces: dict[str, Any]) -> Topology:
 
 
 def security(**keys: Any) -> PortSecurity:
-    found = port_security(KeptEnds()(topology(eth0=keys))["n:eth0"])
+    found = port_security(all_endpoints.function(Items(), topology(eth0=keys))["n:eth0"])
     assert found is not None
     return found
 
@@ -77,8 +84,8 @@ def test_without_addresses_any_goes_with_the_mac() -> None:
 
 def test_off_is_off() -> None:
     whole = topology(eth0={"port_security": False, "router": True})
-    assert port_security(KeptEnds()(whole)["n:eth0"]) is None
-    assert KeptEnds()(whole).keys() == {"n:eth0"}
+    assert port_security(all_endpoints.function(Items(), whole)["n:eth0"]) is None
+    assert all_endpoints.function(Items(), whole).keys() == {"n:eth0"}
 
 
 def test_what_a_pair_leaves_out_is_the_interface_s_own() -> None:
@@ -134,9 +141,9 @@ def test_an_address_that_another_may_use_is_nobody_s_alone() -> None:
 
 
 def test_who_has_strangers_behind_it() -> None:
-    assert has_strangers(topology(eth0={"port_security": False}), "n:eth0")
-    assert has_strangers(topology(eth0={"allowed": [{"mac": "02:00:00:00:00:99"}]}), "n:eth0")
-    assert not has_strangers(
+    assert has_undeclared_macs(topology(eth0={"port_security": False}), "n:eth0")
+    assert has_undeclared_macs(topology(eth0={"allowed": [{"mac": "02:00:00:00:00:99"}]}), "n:eth0")
+    assert not has_undeclared_macs(
         topology(eth0={"ip": "10.1.0.1/24", "allowed": [{"mac": MAC, "ip": "10.1.0.2"}]}), "n:eth0"
     )
-    assert not has_strangers(topology(eth0={}), "n:eth0")
+    assert not has_undeclared_macs(topology(eth0={}), "n:eth0")

@@ -8,11 +8,9 @@ from typing import Any
 import pytest
 
 from tests.support.traffic.reachability import expected_pairs, routed_pairs
-from vswitchctl.compiler.compile import compile_topology
+from vswitchctl.compiler.compile import TopologyCompiler, compile_topology
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.compiler.switch_plan import Site
-from vswitchctl.compiler.switching import SwitchCompiler, numbered_ports
-from vswitchctl.compiler.wiring import compile_wiring
+from vswitchctl.compiler.switch_assembly import switches_for_flows
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.intent import Stored
@@ -77,8 +75,7 @@ def flows(of: Topology, facts: Facts) -> dict[str, FlowTable]:
 
 def switches(of: Topology) -> dict[str, Switch]:
     facts = numbered(of, Facts())
-    ports, site = numbered_ports(compile_wiring(of, facts), facts), Site(frozenset({"br0", "br1"}), {})
-    found = SwitchCompiler().compile(of, stored(of).tags, {}, {}, {}, ports, site)
+    found = TopologyCompiler(()).evaluate(switches_for_flows, stored(of), facts)
     return {switch.name: switch for switch in found}
 
 
@@ -182,8 +179,7 @@ def test_a_next_hop_that_is_an_endpoint_is_asked_for_by_its_own_mac() -> None:
         }
     )
     facts = numbered(of, Facts())
-    ports, site = numbered_ports(compile_wiring(of, facts), facts), Site(frozenset({"br0", "br1"}), {})
     tags, zones = allocate_tags(of, {}), allocate_zones(of, {}, ())
-    for switch in SwitchCompiler().compile(of, tags, zones, {}, {}, ports, site):
+    for switch in TopologyCompiler(()).evaluate(switches_for_flows, Stored(of, 1, tags, zones=zones), facts):
         macs = {known.mac for known in switch.addresses if known.address == int(ip_address("198.51.100.1"))}
         assert macs == {mac_number(of.endpoint_mac("hop:eth0"))}

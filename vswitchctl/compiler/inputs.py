@@ -1,0 +1,153 @@
+"""The inputs that compile steps can declare, and the parts of those inputs that concern one topology."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from vswitchctl.compiler.cache import Cache, Step, Value, step
+from vswitchctl.model.document.placement import local_part
+from vswitchctl.model.rule_places import Places
+from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.resources import Device, Facts, PortKey, TunnelEnds
+from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
+from vswitchctl.pipeline.app import App
+from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.mtu import network_mtus
+
+APPS = Value[Sequence[App]]("apps")
+
+LAYOUT = Value[Topology]("layout")
+"""The topology without its groups and ACLs. Prefer this input to `TOPOLOGY`, which changes with each rule."""
+
+POLICY = Value[Topology]("policy")
+"""The groups and ACLs of the topology."""
+
+TUNNEL_ENDS = Value[tuple[TunnelEnds, ...]]("tunnel ends", compare=True)
+"""The requirements that the tunnels of all topologies have on this host."""
+
+# These inputs are fields of `Stored`, which describes them.
+TOPOLOGY = Value[Topology]("topology")
+HOME_HOST = Value[str]("home", compare=True)
+TAGS = Value[Mapping[str, int]]("tags", compare=True)
+ZONES = Value[Mapping[str, int]]("zones", compare=True)
+METERS = Value[Mapping[str, int]]("meters", compare=True)
+VNIS = Value[Mapping[str, int]]("vnis", compare=True)
+RULE_PLACES = Value[Places]("places", compare=True)
+FAILED_TUNNELS = Value[Failed]("failed", compare=True)
+FORMER_BRIDGES = Value[frozenset[tuple[str, str]]]("former", compare=True)
+STORED_INPUTS: tuple[Value[Any], ...] = (
+    TOPOLOGY,
+    HOME_HOST,
+    TAGS,
+    ZONES,
+    METERS,
+    VNIS,
+    RULE_PLACES,
+    FAILED_TUNNELS,
+    FORMER_BRIDGES,
+)
+
+# These inputs are fields of `Facts`, which describes them.
+OFPORTS = Value[Mapping[PortKey, int]]("ofports")
+SYSTEM_DATAPATH = Value[bool]("system_datapath")
+VMS = Value[VmFacts]("vms")
+LINUX_BRIDGES = Value[frozenset[str]]("linux_bridges")
+HOST = Value[str]("host", compare=True)
+DEVICES = Value[Mapping[str, Device]]("devices")
+TRANSFERRED_ZONES = Value[frozenset[int]]("carried", compare=True)
+DEVICE_USES = Value[Mapping[str, DeviceUse]]("used")
+HEARTBEATS = Value[Mapping[PortKey, frozenset[int]]]("heard", compare=True)
+SHARED_DEVICES = Value[frozenset[str]]("moved")
+MISSING_MODULES = Value[frozenset[str]]("missing_modules", compare=True)
+FACT_INPUTS: tuple[Value[Any], ...] = (
+    OFPORTS,
+    SYSTEM_DATAPATH,
+    VMS,
+    LINUX_BRIDGES,
+    HOST,
+    DEVICES,
+    TRANSFERRED_ZONES,
+    DEVICE_USES,
+    HEARTBEATS,
+    SHARED_DEVICES,
+    MISSING_MODULES,
+)
+
+
+def set_fields(cache: Cache, inputs: Iterable[Value[Any]], source: Stored | Facts) -> None:
+    """Supply each input from the field of `source` that has the input's name."""
+    for value in inputs:
+        cache.set(value, getattr(source, value.name))
+
+
+local_layout = Step(local_part, LAYOUT, HOST, HOME_HOST)
+layout_mtus = Step(network_mtus, LAYOUT, compare=True)
+
+
+@step(LAYOUT)
+def uplink_nodes(layout: Topology) -> dict[str, Uplink]:
+    """Return the uplinks of all hosts."""
+    return {name: node for name, node in layout.nodes.items() if type(node) is Uplink}
+
+
+@step(local_layout, compare=True)
+def _local_bridges(local: Topology) -> set[str]:
+    return {name for name, node in local.nodes.items() if type(node) is Bridge}
+
+
+@step(OFPORTS, _local_bridges, compare=True)
+def own_ofports(ofports: Mapping[PortKey, int], bridges: set[str]) -> dict[PortKey, int]:
+    """Return the OpenFlow port numbers on the bridges of this topology."""
+    return {key: number for key, number in ofports.items() if key.bridge in bridges}
+
+
+@step(LAYOUT, local_layout, compare=True)
+def _domain_names(layout: Topology, local: Topology) -> frozenset[str]:
+    nodes = layout.nodes if layout.hosts else local.nodes  # A VM of another host may migrate to this host.
+    return frozenset(node.domain for node in nodes.values() if type(node) is Vm)
+
+
+own_vms = Step(VmFacts.of, VMS, _domain_names, compare=True)
+
+
+@step(
+    LAYOUT,
+    local_layout,
+    uplink_nodes,
+    HOST,
+    SYSTEM_DATAPATH,
+    LINUX_BRIDGES,
+    DEVICES,
+    SHARED_DEVICES,
+    DEVICE_USES,
+    compare=True,
+)
+def device_facts(
+    layout: Topology,
+    local: Topology,
+    all_uplinks: Mapping[str, Uplink],
+    host: str,
+    system_datapath: bool,
+    linux_bridges: frozenset[str],
+    devices: Mapping[str, Device],
+    moved: frozenset[str],
+    uses: Mapping[str, DeviceUse],
+) -> Facts:
+    """Return the facts that affect the devices of this topology, except the facts about VMs."""
+    uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
+    names = {device for node in uplinks for device in node.interfaces}
+    shared = {device for node in uplinks if node.shared_with_host for device in node.interfaces}
+    return Facts(
+        host=host,
+        system_datapath=system_datapath,
+        linux_bridges=frozenset(name for name in linux_bridges if name in layout.nodes),
+        devices={
+            name: devices[name]._replace(up=True, addresses=frozenset(), given=frozenset())
+            for name in shared & devices.keys()
+        },
+        moved=moved & names,
+        used={device: use for device, use in uses.items() if device in names},
+    )

@@ -1,0 +1,142 @@
+"""Compile the declared MAC and IP addresses of each network, and the ports that lead to them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from itertools import chain, repeat
+from operator import attrgetter
+from typing import NamedTuple
+
+from vswitchctl.compiler.cache import ITEMS, Items, step
+from vswitchctl.compiler.endpoints import Endpoint, Shared, exclusive, shared_ranges
+from vswitchctl.compiler.feature_hooks import Collected, MacLocation
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
+from vswitchctl.model.switch import KnownAddress, KnownMac, SentOn
+
+
+class MacTable(NamedTuple):
+    """The fields of `Switch` that describe declared addresses."""
+
+    macs: tuple[KnownMac, ...] = ()
+    addresses: tuple[KnownAddress, ...] = ()
+    sent_on: tuple[SentOn, ...] = ()
+
+
+class _NetworkView(NamedTuple):
+    """The interfaces of a network as one bridge reaches them. The lists have one entry for each interface.
+
+    `peers` names the interface itself if it is attached to the bridge, and otherwise the next switch.
+    """
+
+    tag: int
+    has_local_endpoints: bool
+    shared: Shared
+    ends: list[str]
+    endpoints: list[Endpoint]
+    peers: list[str]
+
+
+@step(forwarding_plan)
+def _network_views(plan: ForwardingPlan) -> dict[tuple[str, str], _NetworkView]:
+    shared = shared_ranges((end, endpoint.interface) for end, endpoint in plan.ends.items())
+    views = {}
+    for network, paths in plan.paths.items():
+        bridges = plan.bridges_of(network)
+        if not bridges:
+            continue
+        attached = {end: switch for end, switch in paths.attached.items() if end in plan.ends}
+        ends, endpoints = list(attached), [plan.ends[end] for end in attached]
+        for bridge in bridges:
+            hops = {switch: paths.next_hop.get((bridge, switch), "") for switch in set(attached.values())}
+            peers = [end if switch == bridge else hops[switch] for end, switch in attached.items()]
+            views[bridge, network] = _NetworkView(
+                plan.tags[network], bridge in hops, shared.get(network, ()), ends, endpoints, peers
+            )
+    return views
+
+
+@step(ITEMS, forwarding_plan, _network_views, port_numbers, Collected(lambda name, hooks: {name: hooks.macs}))
+def mac_tables(
+    items: Items,
+    plan: ForwardingPlan,
+    views: Mapping[tuple[str, str], _NetworkView],
+    numbers: PortNumbers,
+    feature_macs: Mapping[str, Sequence[MacLocation]],
+) -> dict[str, MacTable]:
+    """Return the addresses that each bridge knows. A new port recompiles only its own network."""
+    parts = defaultdict[str, list[MacTable]](list)
+    for (bridge, network), view in views.items():
+        ofports = tuple(map(numbers.get, zip(repeat(bridge), view.peers)))
+        direct_ofports = tuple(map(numbers.get, zip(repeat(bridge), view.ends)))
+        parts[bridge].append(
+            items.get_group((bridge, network), _network_table, view, ofports, direct_ofports)
+        )
+    for location in chain.from_iterable(feature_macs.values()):
+        for bridge in location.bridges:
+            parts[bridge].append(_location_table(plan, numbers, bridge, location))
+    return {bridge: _merge(parts[bridge]) for bridge in plan.bridges}
+
+
+def _merge(tables: Sequence[MacTable]) -> MacTable:
+    macs = chain.from_iterable(table.macs for table in tables)
+    addresses = chain.from_iterable(table.addresses for table in tables)
+    sent_on = chain.from_iterable(table.sent_on for table in tables)
+    return MacTable(
+        tuple(sorted(macs, key=attrgetter("tag", "mac"))),
+        tuple(sorted(addresses, key=attrgetter("tag", "version", "address"))),
+        tuple(sorted(sent_on, key=attrgetter("tag", "mac"))),
+    )
+
+
+def _network_table(
+    items: Items, view: _NetworkView, ofports: Sequence[int | None], direct_ofports: Sequence[int | None]
+) -> MacTable:
+    tag, needs_addresses, shared = view.tag, view.has_local_endpoints, view.shared
+    rows = zip(view.ends, view.endpoints, view.peers, ofports, direct_ofports, strict=True)
+    return _merge(
+        [
+            items.get(
+                end, _endpoint_table, end, endpoint, peer == end, ofport, direct, tag, needs_addresses, shared
+            )
+            for end, endpoint, peer, ofport, direct in rows
+            if ofport is not None
+        ]
+    )
+
+
+def _endpoint_table(
+    end: str,
+    endpoint: Endpoint,
+    is_local: bool,
+    ofport: int,
+    direct_ofport: int | None,
+    tag: int,
+    needs_addresses: bool,
+    shared: Shared,
+) -> MacTable:
+    """Return the entries of one interface. A remote interface has a direct port only during a migration."""
+    mac, owner = endpoint.mac, endpoint.owner
+    addresses = exclusive(end, endpoint.addresses, shared) if needs_addresses else ()
+    local_ofport = ofport if is_local else None
+    return MacTable(
+        (KnownMac(tag, mac, ofport, owner),),
+        tuple(
+            [KnownAddress(tag, version, address, mac, local_ofport, owner) for version, address in addresses]
+        ),
+        () if is_local or direct_ofport is None else (SentOn(tag, mac, ofport, direct_ofport, owner),),
+    )
+
+
+def _location_table(
+    plan: ForwardingPlan, numbers: PortNumbers, bridge: str, location: MacLocation
+) -> MacTable:
+    network, mac, end, switch, owner, _ = location
+    peer = end if switch == bridge else plan.paths[network].next_hop.get((bridge, switch))
+    ofport = None if peer is None else numbers.get((bridge, peer))
+    if ofport is None:
+        return MacTable()
+    tag, direct_ofport = plan.tags[network], None if switch == bridge else numbers.get((bridge, end))
+    sent_on = () if direct_ofport is None else (SentOn(tag, mac, ofport, direct_ofport, owner),)
+    return MacTable((KnownMac(tag, mac, ofport, owner),), sent_on=sent_on)

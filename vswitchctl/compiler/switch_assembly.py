@@ -1,0 +1,118 @@
+"""Assemble the `Switch` of each bridge from its ports, MACs, flood lists and feature results."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import chain
+from operator import attrgetter
+from typing import Any
+
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.feature_hooks import Amendments, Collected, SwitchNetworks, amend, collect_amendments
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.known_macs import MacTable, mac_tables
+from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers, switch_ports
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.switch import NO_FEATURE_RESULTS, Switch, SwitchNetwork, SwitchPort
+
+_BridgeValues = Mapping[str, Mapping[str, Any]]
+"""The name of a field or a feature, mapped to its value on each bridge."""
+
+
+@step(forwarding_plan, port_numbers, collect_amendments(lambda hooks: hooks.networks))
+def _networks(
+    plan: ForwardingPlan, numbers: PortNumbers, amendments: Amendments[SwitchNetworks]
+) -> dict[str, tuple[SwitchNetwork, ...]]:
+    networks = {
+        (bridge, name): _network(plan, numbers, bridge, name)
+        for name in plan.paths
+        for bridge in plan.bridges_of(name)
+    }
+    amend(networks, amendments)
+    by_bridge = defaultdict[str, list[SwitchNetwork]](list)
+    for (bridge, _), network in networks.items():
+        by_bridge[bridge].append(network)
+    return {bridge: tuple(sorted(by_bridge[bridge], key=attrgetter("tag"))) for bridge in plan.bridges}
+
+
+def _network(plan: ForwardingPlan, numbers: PortNumbers, bridge: str, name: str) -> SwitchNetwork:
+    ends, branches = plan.attached_ends(name, bridge), plan.branches(name, bridge)
+    ends += [plan.host_ends[end] for end in ends if end in plan.host_ends]
+
+    def flood_ports(without_overlay: str | None = None) -> tuple[int, ...]:
+        switches = (branch.switch for branch in branches if branch.mesh != without_overlay)
+        return numbers_towards(numbers, bridge, (*ends, *switches))
+
+    overlays = sorted({branch.mesh for branch in branches if branch.mesh})
+    declared = plan.topology.networks[name]
+    return SwitchNetwork(
+        plan.tags[name],
+        plan.owner(f"networks/{name}"),
+        name in plan.learning_networks,
+        flood_ports(),
+        declared.mac_ageing,
+        split=tuple((plan.meshes[overlay], flood_ports(overlay)) for overlay in overlays),
+        tenant=declared.tenant,
+    )
+
+
+def _on_bridge(values: _BridgeValues, bridge: str) -> dict[str, Any]:
+    return {name: by_bridge[bridge] for name, by_bridge in values.items() if bridge in by_bridge}
+
+
+@step(Collected(lambda name, hooks: {name: hooks.result}))
+def _feature_results(results: _BridgeValues) -> dict[str, Mapping[str, Any]]:
+    return {bridge: _on_bridge(results, bridge) for bridge in set[str]().union(*results.values())}
+
+
+@step(forwarding_plan)
+def _bridge_owners(plan: ForwardingPlan) -> list[tuple[str, Owner]]:
+    return [(bridge, plan.owner(f"nodes/{bridge}")) for bridge in plan.bridges]
+
+
+@step(
+    _bridge_owners,
+    switch_ports,
+    mac_tables,
+    _networks,
+    _feature_results,
+    Collected(lambda _, hooks: hooks.switch_fields),
+)
+def switches_for_meters(
+    bridges: Sequence[tuple[str, Owner]],
+    ports: Mapping[str, tuple[SwitchPort, ...]],
+    macs: Mapping[str, MacTable],
+    networks: Mapping[str, tuple[SwitchNetwork, ...]],
+    results: Mapping[str, Mapping[str, Any]],
+    feature_fields: _BridgeValues,
+) -> tuple[Switch, ...]:
+    """Return the bridges that the topology declares, without the fields that only flows use."""
+    return tuple(
+        Switch(
+            bridge,
+            owner,
+            ports=ports[bridge],
+            macs=macs[bridge].macs,
+            addresses=macs[bridge].addresses,
+            sent_on=macs[bridge].sent_on,
+            networks=networks[bridge],
+            features=results.get(bridge, NO_FEATURE_RESULTS),
+            **_on_bridge(feature_fields, bridge),
+        )
+        for bridge, owner in bridges
+    )
+
+
+@step(
+    switches_for_meters,
+    Collected(lambda _, hooks: hooks.flow_only_fields),
+    Collected(lambda name, hooks: {name: hooks.extra_switches}),
+)
+def switches_for_flows(
+    switches: Sequence[Switch], feature_fields: _BridgeValues, extra: Mapping[str, Sequence[Switch]]
+) -> tuple[Switch, ...]:
+    """Return the complete `Switch` of every bridge, including the bridges that features have created."""
+    declared = (replace(switch, **_on_bridge(feature_fields, switch.name)) for switch in switches)
+    return *declared, *chain.from_iterable(extra.values())

@@ -1,0 +1,51 @@
+"""Add the namespaces and bridges of a topology to its wiring."""
+
+from __future__ import annotations
+
+from ipaddress import ip_network
+
+from vswitchctl.compiler.wiring_builder import WiringBuilder, datapath_type
+from vswitchctl.model.document.ovsdb_addresses import parse_server_address
+from vswitchctl.model.state.resources import (
+    LinuxBridgeSpec,
+    NamespaceSpec,
+    OvsBridgeSpec,
+    Owner,
+    Remark,
+    RouteSpec,
+    TunSpec,
+)
+from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Node, Tun
+from vswitchctl.topology.queries.routing import default_gateways, lone_gateways
+
+
+def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
+    owner = Owner(builder.topology.name, f"nodes/{name}")
+    if isinstance(node, Namespace):  # most are, and `isinstance` is slow for others
+        _add_namespace(builder, name, node, owner)
+    elif isinstance(node, Bridge):
+        listens = parse_server_address(node.openflow).passive if node.openflow is not None else ""
+        builder.ovs.bridges[name] = OvsBridgeSpec(owner, datapath_type(node, builder.facts), listens=listens)
+    elif isinstance(node, LinuxBridge):
+        _add_linux_bridge(builder, name, node, owner)
+
+
+def _add_namespace(builder: WiringBuilder, name: str, node: Namespace, owner: Owner) -> None:
+    routes = {RouteSpec(route.to, route.via) for route in node.routes}
+    if builder.has_gateways:
+        routes |= {RouteSpec(to, via) for _, to, via in default_gateways(builder.topology, node)}
+        routes |= {
+            RouteSpec(str(ip_network(gateway)), "", device)
+            for device, gateway in lone_gateways(builder.topology, node)
+        }
+    builder.netlink.namespaces[name] = NamespaceSpec(owner, frozenset(routes))
+    if type(node) is Tun:
+        addresses = frozenset(node.ip)
+        builder.netlink.tuns[name] = TunSpec(owner, node.device, node.mtu, addresses, node.user)
+
+
+def _add_linux_bridge(builder: WiringBuilder, name: str, node: LinuxBridge, owner: Owner) -> None:
+    if not node.external:
+        builder.netlink.linux_bridges[name] = LinuxBridgeSpec(owner, builder.mtus[node.network])
+    elif name not in builder.facts.linux_bridges:
+        builder.remarks[owner] = Remark("pending", f"Linux bridge '{name}' does not exist yet")

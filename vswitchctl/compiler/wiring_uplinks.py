@@ -1,0 +1,55 @@
+"""Connect uplinks to their bridges, unless the host would lose its own connection."""
+
+from __future__ import annotations
+
+from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.compiler.used_uplinks import Hindrance, KernelUplink, abandoned, hindrance
+from vswitchctl.compiler.wiring_builder import HOST_END, UplinkAttachment, WiringBuilder, datapath_type
+from vswitchctl.feature import load_hooks
+from vswitchctl.model.state.host_device import host_port, host_port_peer
+from vswitchctl.model.state.resources import ROOT, HostPortSpec, OvsPortSpec, Owner, VethEnd, VethSpec
+from vswitchctl.model.topology import Bridge, Link, Uplink
+
+
+def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
+    for end, other in link.ways:
+        node = builder.topology.nodes.get(end)
+        if not isinstance(node, Uplink):
+            continue
+        bridge = builder.topology.nodes[other]
+        datapath = datapath_type(bridge, builder.facts) if isinstance(bridge, Bridge) else ""
+        members = node.interfaces
+        if datapath == "system":
+            devices = [KernelUplink(end, node, other, device) for device in node.interfaces]
+            builder.uplinks += devices
+            left = {one.device: why for one in devices if (why := _hindrance(builder, one)) is not None}
+            if left:
+                builder.refuse(f"nodes/{end}", owner, "; ".join(next(iter(left.values()))))
+            members = tuple(device for device in node.interfaces if device not in left)
+            if not members:
+                continue
+            if node.shared_with_host:
+                _add_host_port(builder, devices[0])
+        uplink = UplinkAttachment(end, node, other, datapath, members, owner)
+        features = load_hooks(CompileHooks).values()
+        if not any(hooks.attach_uplink(builder, uplink) for hooks in features if hooks.attach_uplink):
+            builder.add_port(other, end, members[0], OvsPortSpec(owner))
+
+
+def _hindrance(builder: WiringBuilder, at: KernelUplink) -> Hindrance | None:
+    use = builder.facts.used.get(at.device)
+    return abandoned(at, builder.facts.moved) or (None if use is None else hindrance(at, use))
+
+
+def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
+    """Give the host a port of the bridge in place of the uplink's device, with the same MTU.
+
+    A veth pair, and no internal port: that would go with the bridge, and the host's addresses with it.
+    """
+    device, owner = at.device, Owner(builder.topology.name, f"nodes/{at.name}")
+    mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500
+    names = host_port(device), host_port_peer(device)
+    first, second = (VethEnd(ROOT, name, mtu) for name in sorted(names))
+    builder.netlink.veths[owner.text] = VethSpec(owner, first, second)
+    builder.netlink.host_ports[device] = HostPortSpec(owner, names[0])
+    builder.add_port(at.bridge, HOST_END.format(at.name), names[1], OvsPortSpec(owner))
