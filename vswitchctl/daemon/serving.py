@@ -34,7 +34,7 @@ from vswitchctl.intent.reporter import Reporter
 from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
-from vswitchctl.migration.incoming import ConnectionReceiver
+from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import LostHosts
 from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory

@@ -1,7 +1,7 @@
 """Coordinate live migration on this host: reports to other hosts, connections, announcement, history.
 
 A thread re-evaluates the state at each change in libvirt, the database or the switch, by the rules of
-`migration/state_machine.py`. Another one transfers connections: `migration/incoming.py`.
+`migration/state_machine.py`. Another one transfers connections: `migration/incoming_connections.py`.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import same
 from vswitchctl.migration.arrived_vms import ArrivedVms
-from vswitchctl.migration.departed import MEASURED_SECONDS
+from vswitchctl.migration.departed_vms import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, port_flows
-from vswitchctl.migration.incoming import ConnectionReceiver
+from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import LostHosts
-from vswitchctl.migration.machines import Machines
 from vswitchctl.migration.namespaces import namespaces
 from vswitchctl.migration.state_machine import Guest, desired_reports
+from vswitchctl.migration.vm_states import Machines
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.reconcile.handle import LoopHandle

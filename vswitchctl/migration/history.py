@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import TransferredConnections
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.migration.departed import OutgoingMigrations
+from vswitchctl.migration.departed_vms import OutgoingMigrations
 from vswitchctl.migration.state_machine import Guest
 from vswitchctl.migration.timeline import approached, comes, done, followed, handing, migration_events
 from vswitchctl.model.flow import PartedTable

@@ -45,8 +45,8 @@ from vswitchctl.planning.remote import RemotePlanner
 from vswitchctl.planning.view import machine_view
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import lost_members, machine_warnings, refuse_lost_protection
+from vswitchctl.reconcile.flow_dry_run import refuse_flows
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.rehearsal import refuse_flows
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.halves import Halves
 from vswitchctl.topology.members import addresses, with_members

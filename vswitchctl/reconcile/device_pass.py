@@ -15,8 +15,8 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner, PortKey, Remark, whole_topology
 from vswitchctl.reconcile.backoff import BackOff
 from vswitchctl.reconcile.device_diff import WiringPlan, cuts_off, leaving_first, under_ports
+from vswitchctl.reconcile.faulty_topologies import without_held_pairs
 from vswitchctl.reconcile.flow_pass import FlowPass
-from vswitchctl.reconcile.held import without_held_pairs
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.passes import Outcome, outcomes
 from vswitchctl.reconcile.protocol import Begin, Progress

@@ -33,7 +33,7 @@ from vswitchctl.model.state.resources import (
     UnderlaySpec,
     carries_tunnels,
 )
-from vswitchctl.reconcile.containment import ContainedCompiler
+from vswitchctl.reconcile.compiler_errors import ContainedCompiler
 from vswitchctl.reconcile.device_diff import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.host_protection import HostProtection
 from vswitchctl.reconcile.protocol import Netlink, Ovs

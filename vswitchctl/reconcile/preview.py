@@ -19,7 +19,7 @@ class Preview:
         self._state = state
         self._replica = replica
         self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
-        """For each datapath, when `rehearsal.py` last probed it and which kinds of flows it accepted."""
+        """For each datapath, when `flow_dry_run.py` last probed it and which kinds of flows it accepted."""
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
         """Read the kernel's devices and the underlays. Raises ApplyError."""

@@ -13,7 +13,7 @@ import pytest
 from tests.support.call_counts import MOST, calls
 from tests.support.samples.many_vms import FEW, HOSTS, MANY, mac, stored
 from vswitchctl.compiler.compile import TopologyCompiler, provisional
-from vswitchctl.migration.machines import Machines
+from vswitchctl.migration.vm_states import Machines
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts

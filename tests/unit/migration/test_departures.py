@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from vswitchctl.migration.departed import OutgoingMigrations
+from vswitchctl.migration.departed_vms import OutgoingMigrations
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.migrated_vms import Move
 
@@ -65,6 +65,6 @@ def test_a_guest_that_is_declared_no_more_is_not_waited_for_longer(monkeypatch: 
     departures.look([LEAVING], [MOVE])
     departures.look([GONE], [MOVE])
     assert departures.waiting
-    monkeypatch.setattr("vswitchctl.migration.departed.MEASURED_SECONDS", 0.0)
+    monkeypatch.setattr("vswitchctl.migration.departed_vms.MEASURED_SECONDS", 0.0)
     assert departures.look([], [])
     assert not departures.waiting

@@ -36,8 +36,8 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.reconcile.remote.joined import confined, united
 from vswitchctl.reconcile.remote.known import KnownSwitches
+from vswitchctl.reconcile.remote.merged_passes import confined, united
 
 PLACE = "ssl:198.51.100.7:6640"
 

@@ -54,8 +54,8 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.verify import ProtectionView
 from vswitchctl.pipeline.cookies import is_ours
 from vswitchctl.pipeline.tables import LEARNED_IDS
+from vswitchctl.reconcile.flow_dry_run import refused_flows
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.rehearsal import refused_flows
 from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
 

@@ -469,7 +469,7 @@ class DesiredState:
     services: namespace -> the DHCP and DNS service that runs there.
     answered: gateways on physical LANs that this host answers for. lan_uplinks: port -> bridge and uplink, in
     order, and their topology, of uplinks to LANs of several hosts.
-    faults: topology -> why it does not compile. Such a topology is held as it is (`reconcile/held.py`).
+    faults: topology -> why it does not compile. See `reconcile/faulty_topologies.py`.
     `next_hop_probes` lists the next hops that the health monitor of this host probes.
     """
 

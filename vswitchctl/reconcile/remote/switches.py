@@ -25,8 +25,8 @@ from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
 from vswitchctl.reconcile.protocol import Progress
-from vswitchctl.reconcile.remote.joined import both, confined, united, united_ovs
 from vswitchctl.reconcile.remote.known import KnownSwitches, Parts
+from vswitchctl.reconcile.remote.merged_passes import both, confined, united, united_ovs
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

@@ -1,7 +1,7 @@
 """Confines a compiler error to the topology that causes it.
 
-The other topologies are compiled without the faulty topology. `held.py` keeps the faulty topology unchanged
-on the host.
+The other topologies are compiled without the faulty topology. `faulty_topologies.py` keeps the faulty
+topology unchanged on the host.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from vswitchctl.model.state.resources import (
     carries_tunnels,
     whole_topology,
 )
-from vswitchctl.reconcile.held import held_ends, with_cookies, with_held
+from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with_held
 
 LOG = logging.getLogger(__name__)
 
