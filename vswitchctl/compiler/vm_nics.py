@@ -36,9 +36,14 @@ def vm_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
                 yield VmNic(f"interfaces/{name}:{nic.mac}", node, domain, nic, network)
 
 
+def running_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
+    """Yield the NICs of a topology whose VMs are active on this host."""
+    return (vm for vm in vm_nics(topology, domains) if vm.domain.active)
+
+
 def running_nic_mtus(topology: Topology, domains: ObservedDomains) -> Iterator[tuple[VmNic, int]]:
     """Yield each running NIC with the MTU that it needs, which is the largest MTU of its networks."""
-    running = [vm for vm in vm_nics(topology, domains) if vm.domain.active and vm.nic.device]
+    running = [vm for vm in running_nics(topology, domains) if vm.nic.device]
     mtus = network_mtus(topology) if running else {}
     for vm in running:
         interfaces = (

@@ -111,7 +111,7 @@ class MigrationCoordinator(Watcher):
         self.arriving.follow(guests)
         expected = self.arriving.expected()
         self.arriving.tell(self.migrations)
-        self.migrations.look(guests, now.moves, expected, self._flows)
+        self.migrations.update(guests, now.moves, expected, self._flows)
         if self.migrations.waiting or self.lost_hosts.waiting:
             return MEASURED_SECONDS
         return REFRESH if self.arrived_vms.waiting else None

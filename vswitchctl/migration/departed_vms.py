@@ -73,7 +73,7 @@ class OutgoingMigrations:
             and self._paused(guest.domain, ran) is not None
         )
 
-    def look(self, guests: Iterable[Guest], moves: Iterable[Move]) -> bool:
+    def update(self, guests: Iterable[Guest], moves: Iterable[Move]) -> bool:
         """Record departures, after the handover by `moves`; returns whether `kept` has grown."""
         former_count, now = len(self.kept), time.monotonic()
         while not self.aborted.empty():

@@ -29,7 +29,7 @@ from vswitchctl.model.topology import Topology, link_name, links_of
 from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome, Step
 from vswitchctl.pipeline.cookies import beginning
 
-KEPT = 50
+MAX_RECORDS = 50
 """Maximum migrations to a host, and from it; the oldest go first."""
 
 REFUSED = "rejected by the switch"
@@ -158,7 +158,7 @@ class MigrationHistory:
         zone.left.update(transfer.put.left)
         migration.transfers.append(transfer)
 
-    def look(
+    def update(
         self,
         guests: Iterable[Guest],
         moves: Iterable[Move],
@@ -171,7 +171,7 @@ class MigrationHistory:
         to come. flows: the number of flows for a guest's ports.
         """
         records, guest_of_key = self._known(), {(guest.topology, guest.node): guest for guest in guests}
-        written = self._departures.look(guest_of_key.values(), moves)
+        written = self._departures.update(guest_of_key.values(), moves)
         for key, migration in list(self._ways.items()):
             former = records.get(migration.record.id)
             if migration.record.open:
@@ -267,9 +267,9 @@ class MigrationHistory:
 
     def _write(self) -> None:
         records = self._known()
-        for old in [record.id for record in records.values() if not record.open][:-KEPT]:
+        for old in [record.id for record in records.values() if not record.open][:-MAX_RECORDS]:
             del records[old]
-        self._departures.kept = self._departures.kept[-KEPT:]
+        self._departures.kept = self._departures.kept[-MAX_RECORDS:]
         self._keep(tuple(records.values()), self._departures.kept)
 
 

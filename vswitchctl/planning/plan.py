@@ -334,6 +334,6 @@ class Planner:
 
     def _most_meters(self, ovs: ObservedOvs, now: _Live, kind: str) -> int | None:
         """As of the loop; None is no answer that holds."""
-        found = self._loop.most_meters(kind, ovs)
+        found = self._loop.max_meter_id(kind, ovs)
         now.was_read |= found is None
         return found

@@ -160,7 +160,7 @@ class FlowPass:
         self._bridge_failed(bridge, str(error))
 
     def _look(self, bridge: str) -> None:
-        self._zones.look(bridge, self.replica.flows(bridge).owned)
+        self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
 
     def _flow(self, bridge: str) -> None:
         observed, target = self.replica.flows(bridge), self._desired.flows[bridge]
@@ -350,7 +350,7 @@ class FlowPass:
         uses = self._zones.not_flushed(self._handover.uses())  # another bridge may lead into one by now
         try:
             for bridge in sorted(self._left(ovs) - self._zones.seen):
-                self._zones.look(bridge, self._openflow.read_apart(bridge).owned)
+                self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
             hindrance = self._old_users(ovs) if self._zones.had_another(uses) else ""
             if hindrance:
                 raise Unreachable(f"cannot reuse a conntrack zone yet: {hindrance}")

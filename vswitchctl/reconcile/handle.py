@@ -94,7 +94,7 @@ class LoopHandle(Protocol):
     def meters(self, bridge: str) -> ObservedMeters:
         """Return the meters of a bridge, which are cached like its flows. Raises Unreachable, ApplyError."""
 
-    def most_meters(self, datapath: str, ovs: ObservedOvs) -> int | None:
+    def max_meter_id(self, datapath: str, ovs: ObservedOvs) -> int | None:
         """Return the highest meter ID of a datapath type, or None if none of our bridges on it replies."""
 
 

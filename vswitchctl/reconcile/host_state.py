@@ -109,14 +109,14 @@ def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteS
     )
 
 
-AGAIN: Final = scaled(5.0)
+USE_CHECK_INTERVAL: Final = scaled(5.0)
 """Seconds until a device in use is looked at again: most changes of its use have no event."""
 
 
 MOVED_TAP_TIMEOUT: Final = scaled(1.0)
 """A pass waits this many seconds for libvirt to describe a VM whose TAP was moved to another bridge."""
 
-EXPECTED: Final = 60.0
+PLAN_CACHE_TIMEOUT: Final = 60.0
 """Seconds that a planned topology stays compiled: a user reads the plan before the apply."""
 
 
@@ -138,7 +138,7 @@ class HostUses:
     @property
     def next_due(self) -> float | None:
         """When to look again, by time.monotonic(); None where nothing waits."""
-        return time.monotonic() + AGAIN if self.known else None
+        return time.monotonic() + USE_CHECK_INTERVAL if self.known else None
 
 
 LOG = logging.getLogger(__name__)
@@ -261,7 +261,7 @@ class HostState:
 
     def expect(self, topology: str) -> None:
         """Keep what was compiled of a topology that is planned, for it may be stored soon."""
-        self._expected = topology, time.monotonic() + EXPECTED
+        self._expected = topology, time.monotonic() + PLAN_CACHE_TIMEOUT
 
     def compile(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
         desired = self.compile_ahead(intent, ovs, netlink)

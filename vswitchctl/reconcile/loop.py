@@ -233,7 +233,7 @@ class Loop:
         with self.paused():
             return self.replica.meters(bridge)
 
-    def most_meters(self, datapath: str, ovs: ObservedOvs) -> int | None:
+    def max_meter_id(self, datapath: str, ovs: ObservedOvs) -> int | None:
         for name, spec in sorted(ovs.owned.bridges.items()):
             if spec.datapath_type == datapath:
                 with suppress(RetryableError):

@@ -27,7 +27,7 @@ class Zones:
     users: Mapping[int, int] = field(default_factory=dict)  # Snapshots share it, so it is never modified.
     seen: set[str] = field(default_factory=set)
 
-    def look(self, bridge: str, flows: FlowTable) -> None:
+    def learn_users(self, bridge: str, flows: FlowTable) -> None:
         """Learn each zone's interface from a bridge's flows. Only the first look at a bridge costs time."""
         if bridge not in self.seen:
             self.seen.add(bridge)

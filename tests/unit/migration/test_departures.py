@@ -22,11 +22,11 @@ def test_how_long_it_stood_still_is_waited_for() -> None:
         "hv1", lambda _: "handed", lambda _domain, _since: said[0] if said else None
     )
     departures.begin([LEAVING])
-    departures.look([LEAVING], [MOVE])
-    assert not departures.look([GONE], [MOVE])
+    departures.update([LEAVING], [MOVE])
+    assert not departures.update([GONE], [MOVE])
     assert departures.waiting
     said.append(41)
-    assert departures.look([GONE], [MOVE])
+    assert departures.update([GONE], [MOVE])
     assert not departures.waiting
     assert [(one.handover, one.paused) for one in departures.kept] == [("handed", 41)]
 
@@ -43,9 +43,9 @@ def test_one_that_leaves_faster_than_this_host_looks_has_its_pause(state: GuestS
     departures.begin([replace(LEAVING, state=GuestState.RUNNING)])
     told.append(time.monotonic())
     departures.begin([replace(LEAVING, state=state)])
-    departures.look([replace(LEAVING, state=state)], [MOVE])
+    departures.update([replace(LEAVING, state=state)], [MOVE])
     departures.begin([GONE])
-    assert departures.look([GONE], [MOVE])
+    assert departures.update([GONE], [MOVE])
     assert [(one.handover, one.paused) for one in departures.kept] == [("handed", 41)]
 
 
@@ -54,17 +54,17 @@ def test_one_that_was_shut_off_here_has_not_left() -> None:
     off = replace(LEAVING, state=GuestState.ABSENT)
     departures.begin([replace(LEAVING, state=GuestState.RUNNING)])
     departures.begin([off])
-    departures.look([off], [MOVE])
-    assert not departures.look([GONE], [MOVE])
+    departures.update([off], [MOVE])
+    assert not departures.update([GONE], [MOVE])
     assert not departures.waiting
 
 
 def test_a_guest_that_is_declared_no_more_is_not_waited_for_longer(monkeypatch: pytest.MonkeyPatch) -> None:
     departures = OutgoingMigrations("hv1", lambda _: "handed", lambda _domain, _since: None)
     departures.begin([LEAVING])
-    departures.look([LEAVING], [MOVE])
-    departures.look([GONE], [MOVE])
+    departures.update([LEAVING], [MOVE])
+    departures.update([GONE], [MOVE])
     assert departures.waiting
     monkeypatch.setattr("vswitchctl.migration.departed_vms.MEASURED_SECONDS", 0.0)
-    assert departures.look([], [])
+    assert departures.update([], [])
     assert not departures.waiting

@@ -11,7 +11,7 @@ from tests.support.simulation.migration_world import HOSTS, World
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
-from vswitchctl.migration.history import KEPT, REFUSED, MigrationHistory, Transfer
+from vswitchctl.migration.history import MAX_RECORDS, REFUSED, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.migrated_vms import Move
@@ -64,7 +64,7 @@ class Recorded(World):
         super().look(host)
         if self.states[host] is GuestState.RUNNING:
             self.daemons[host].announced({DB: 3})
-        self.daemons[host].look(guests, self.said[host].moves, (), lambda _: 15)
+        self.daemons[host].update(guests, self.said[host].moves, (), lambda _: 15)
 
     def move(self, source: str, target: str) -> None:
         for step in (self.begin, self.switch, self.finish):
@@ -160,7 +160,7 @@ def test_a_namespace_is_there_as_soon_as_it_is_handed_over() -> None:
         [was, replace(comes, ported=True)],
     ):
         world.daemons["hv2"].begin(guests)
-        world.daemons["hv2"].look(guests, (), (), lambda _: 15)
+        world.daemons["hv2"].update(guests, (), (), lambda _: 15)
     (record,) = world.rows["hv2"].came
     assert (record.domain, record.from_host, record.outcome) == ("new", "hv1", Outcome.FINISHED)
 
@@ -194,8 +194,8 @@ def test_another_daemon_goes_on_with_what_was_under_way() -> None:
 
 def test_the_oldest_go_first() -> None:
     world = Recorded()
-    for _ in range(KEPT + 1):
+    for _ in range(MAX_RECORDS + 1):
         world.move("hv1", "hv2")
         world.move("hv2", "hv1")
-    assert len(world.rows["hv2"].came) == KEPT
-    assert world.counted("vswitchctl_migrations_total", outcome="finished") == 2 * (KEPT + 1)
+    assert len(world.rows["hv2"].came) == MAX_RECORDS
+    assert world.counted("vswitchctl_migrations_total", outcome="finished") == 2 * (MAX_RECORDS + 1)

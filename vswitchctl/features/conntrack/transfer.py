@@ -22,7 +22,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 LEAVING = "/api/v1/connections/leaving"
 
-KEPT = 64
+MAX_READINGS = 64
 """Maximum number of readings kept for differences, one an interface; without its own, one is sent whole."""
 
 
@@ -91,7 +91,7 @@ class ConnectionSender:
         with self._lock:
             former = self._readings.pop(since, None)
             self._readings[reading] = lines
-            while len(self._readings) > KEPT:
+            while len(self._readings) > MAX_READINGS:
                 self._readings.popitem(last=False)
         if former is None:
             return Leaving(reading=reading, lines=tuple(lines))

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable
 
 from vswitchctl.compiler.vifs import names_other_network
-from vswitchctl.compiler.vm_nics import vm_nics
+from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
@@ -63,9 +63,9 @@ def _leases(intent: Intent, domains: ObservedDomains) -> dict[LibvirtNetwork, li
     """Return the addresses that DHCP reserves for the running NICs, by the libvirt network that they name."""
     leases = defaultdict[LibvirtNetwork, list[Lease]](list)
     for topology in (stored.topology for stored in intent.values()):
-        for vm in vm_nics(topology, domains):
+        for vm in running_nics(topology, domains):
             interface = vm.node.interfaces.get(vm.nic.mac)
-            if vm.own_network is None or interface is None or not vm.domain.active:
+            if vm.own_network is None or interface is None:
                 continue
             has_dhcp = topology.networks[interface.network].dhcp is not None
             if has_dhcp and not names_other_network(topology, interface, vm.nic.source):

@@ -260,7 +260,7 @@ def test_a_zone_that_changes_hands_is_closed_until_it_was_flushed() -> None:
 def test_zones_that_are_in_use_when_the_daemon_starts_are_left_alone() -> None:
     wanted = flows(lan({"a": [ALLOW]}, count=3, using=2))
     zones = Zones()
-    zones.look("br", wanted)
+    zones.learn_users("br", wanted)
     again = Handover(zones)
     assert again.closed("br", wanted, {}) is wanted and not again.waiting, "flows that somebody deleted"
     other = flows(lan({"a": [ALLOW]}, count=3, using=1))
