@@ -27,7 +27,7 @@ from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.kinds import HEAD, Kinds, by_action, unmetered
 from vswitchctl.pipeline.kinds import Kind as FlowKind
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.reconcile.host_state import EXPECTED
+from vswitchctl.reconcile.host_state import PLAN_CACHE_TIMEOUT
 from vswitchctl.reconcile.protocol import Ovs
 from vswitchctl.time_scale import scaled
 
@@ -205,7 +205,7 @@ class Rehearsal:
             self._accepted[datapath],
             self._loop.preview.probed.get(datapath, (-inf, set())),
         )
-        if bridge is None and monotonic() < asked + EXPECTED:
+        if bridge is None and monotonic() < asked + PLAN_CACHE_TIMEOUT:
             accepted |= known & kinds.keys()
         some = {
             keys[0]: unmetered(question.flows[keys[0]])
