@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from functools import cache
 from importlib.metadata import entry_points
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
@@ -16,6 +15,9 @@ from vswitchctl.pipeline.tables import BY_ID, Table
 __all__ = ["APP_GROUP", "App", "MeterApp", "Part", "PartedApp", "Parts", "ReadingApp", "load_apps", "single"]
 
 APP_GROUP = "vswitchctl.apps"
+
+_installed_tables: dict[int, Table] = {}
+"""`load_apps` records the tables, so a running daemon never loads an app that was installed later."""
 
 
 class App(Protocol):
@@ -109,7 +111,7 @@ def load_apps() -> tuple[App, ...]:
                 raise InternalError(
                     f"table '{table.name}' belongs to both app '{other}' and app '{app.name}'"
                 )
-    collect_tables(apps)
+    _installed_tables.update(collect_tables(apps))
     return tuple(apps)
 
 
@@ -132,10 +134,11 @@ def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
     return dict(sorted(tables.items()))
 
 
-@cache
 def installed_tables() -> Mapping[int, Table]:
     """Return the built-in tables and the tables that the installed apps insert, by number."""
-    return collect_tables(load_apps())
+    if not _installed_tables:
+        load_apps()
+    return _installed_tables
 
 
 def find_table(table_id: int) -> Table | None:

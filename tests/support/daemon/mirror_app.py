@@ -16,7 +16,7 @@ class Mirror:
 
     def compile(self, switch):
         ports = {port.owner.entity: port for port in switch.ports}
-        web, monitor = ports.get("interfaces/web:eth0"), ports.get("interfaces/monitor:eth0")
+        web, monitor = ports.get("links/br0--web:eth0"), ports.get("links/br0--monitor:eth0")
         if web and monitor:
             match, actions = {OUT_PORT: web.ofport}, [output(monitor.ofport)]
             yield flow(MIRROR, 100, match, actions, goto=NEXT, cookie=cookie(web.owner))

@@ -4,7 +4,7 @@ Each override addresses a defect or a measured cost of os-ken 4:
 
 - `_recv_loop`: the send thread of os-ken waits forever after the switch has closed the connection.
 - `_echo_request_loop`: the echo thread of os-ken keeps sleeping after the session has ended.
-- `_hello_failed`: os-ken does not tell its caller that the switch lacks OpenFlow 1.4.
+- `_hello_failed`: os-ken only logs that the switch lacks OpenFlow 1.4.
 - `SessionApp.start`: os-ken always listens on TCP, but the daemon only makes outgoing connections.
 - `_parse`: os-ken converts every flow of a dump to objects, which is too slow (docs/design/pipeline.md). It
   also trusts the length field of a packet-in, which Open vSwitch 3.1 lets overflow.
