@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing
 from functools import partial
 
 from vswitchctl.api.http.tls import TlsFiles, peer_address
+from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
 from vswitchctl.daemon.packet_in import create_dispatcher, without_acl_log
 from vswitchctl.daemon.process import after_imports
@@ -20,6 +21,7 @@ from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
+from vswitchctl.feature import load_hooks
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import WholeIntent
@@ -70,6 +72,7 @@ def run(settings: Settings, switch: Switch) -> None:
         whole = store if alone else stack.enter_context(closing(WholeIntent(store, connect)))
         reporter = stack.enter_context(closing(Reporter(store)))
         apps = load_apps()  # the intent comes meanwhile
+        load_hooks(CompileHooks)  # The first pass must not import these while this thread imports the API.
         acl_log = AclLog(store.read, journal=recorder.journal)
         switch.answer = create_dispatcher(apps, log_packet=acl_log.note)
         loop = create_loop(
