@@ -21,7 +21,7 @@ from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
-from vswitchctl.topology.sharing import POLICY_SECTIONS, sharing
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS, sharing
 
 YAML: Final = "application/yaml"
 """RFC 9512."""

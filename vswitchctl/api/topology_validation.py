@@ -23,7 +23,7 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, place_in, place_of_source
 from vswitchctl.topology.loading.plain_data import load_data
 from vswitchctl.topology.notes import policy_notes
-from vswitchctl.topology.sharing import shares_layout
+from vswitchctl.topology.object_reuse import shares_layout
 from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
 from vswitchctl.topology.validate import new_value_errors, policy_subject, validate_edit
 

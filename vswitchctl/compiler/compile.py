@@ -46,7 +46,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, MeterApp
-from vswitchctl.topology.halves import Halves
+from vswitchctl.topology.layout_and_policy import Halves
 
 T = TypeVar("T")
 State = TypeVar("State", NetlinkState, OvsState)

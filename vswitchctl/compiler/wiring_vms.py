@@ -6,8 +6,8 @@ from copy import copy
 from dataclasses import replace
 
 from vswitchctl.compiler.checksum_detour import detour, needs_detour
-from vswitchctl.compiler.protection import UNPLUGGED, describe_losses, join_sentences, lost_protection
-from vswitchctl.compiler.vifs import ENFORCEABLE, names_other_network, unenforced
+from vswitchctl.compiler.libvirt_protection import UNPLUGGED, describe_losses, join_sentences, lost_protection
+from vswitchctl.compiler.vm_nic_facts import ENFORCEABLE, names_other_network, unenforced
 from vswitchctl.compiler.wiring_builder import VlanPorts, Wiring, WiringBuilder
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts

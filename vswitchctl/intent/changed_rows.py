@@ -49,7 +49,7 @@ from vswitchctl.topology.change_set import (
     ChangeSet,
     node_change_set,
 )
-from vswitchctl.topology.sharing import POLICY_SECTIONS
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 from vswitchctl.topology.single_node import part_with
 
 COLUMNS = {held.column: held for held in TOPOLOGY.holds}

@@ -42,7 +42,7 @@ from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.rule_places import NO_PLACES, Places
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.sharing import alike
+from vswitchctl.topology.object_reuse import alike
 
 T = TypeVar("T")
 

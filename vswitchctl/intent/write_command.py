@@ -52,7 +52,7 @@ from vswitchctl.topology.change_set import (
     flat_sources,
     source_changes,
 )
-from vswitchctl.topology.sharing import POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS, shares_layout
 from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
 
 

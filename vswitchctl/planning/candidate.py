@@ -16,7 +16,7 @@ from vswitchctl.model.state.resources import (
     carries_tunnels,
 )
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.sharing import sharing
+from vswitchctl.topology.object_reuse import sharing
 
 _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an installed app. Nothing was changed"
 

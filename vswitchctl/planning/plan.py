@@ -48,10 +48,10 @@ from vswitchctl.planning.vm_protection import lost_members, machine_warnings, re
 from vswitchctl.reconcile.flow_dry_run import refuse_flows
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
-from vswitchctl.topology.halves import Halves
+from vswitchctl.topology.layout_and_policy import Halves
 from vswitchctl.topology.members import addresses, with_members
+from vswitchctl.topology.object_reuse import sharing
 from vswitchctl.topology.queries.current_hosts import relocated
-from vswitchctl.topology.sharing import sharing
 from vswitchctl.topology.single_node import change_of
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
 from vswitchctl.topology.validate import all_checks

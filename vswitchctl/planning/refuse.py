@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from vswitchctl.compiler.checksum_detour import needs_detour
-from vswitchctl.compiler.vifs import ENFORCEABLE, unenforced
+from vswitchctl.compiler.vm_nic_facts import ENFORCEABLE, unenforced
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.feature import load_hooks
@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
 from vswitchctl.topology.graph.mtu import long_packets
-from vswitchctl.topology.sharing import shares_layout
+from vswitchctl.topology.object_reuse import shares_layout
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from vswitchctl.compiler.protection import join_sentences, unprotected
+from vswitchctl.compiler.libvirt_protection import join_sentences, unprotected
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored

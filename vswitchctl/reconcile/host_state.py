@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.compiler.used_uplinks import coming
-from vswitchctl.compiler.vifs import moved_taps, unexplained, vm_facts
+from vswitchctl.compiler.vm_nic_facts import moved_taps, unexplained, vm_facts
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices

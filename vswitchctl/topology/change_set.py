@@ -14,7 +14,7 @@ from vswitchctl.model.document.node_change import links_at
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import EndpointNode, Link, Node, Topology, link_name
-from vswitchctl.topology.sharing import POLICY_SECTIONS, alike
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS, alike
 
 SECTIONS: Final = tuple(
     name for name, key in Topology.model_fields.items() if key.default_factory is dict or name == "links"

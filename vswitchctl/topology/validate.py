@@ -29,11 +29,11 @@ from vswitchctl.topology.checks import names as check_names
 from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
-from vswitchctl.topology.halves import Halves
+from vswitchctl.topology.layout_and_policy import Halves
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import Placing
-from vswitchctl.topology.sharing import LAYOUT, POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.object_reuse import LAYOUT, POLICY_SECTIONS, shares_layout
 from vswitchctl.topology.short_forms import expand
 from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from vswitchctl.compiler.vifs import PLUGGABLE
+from vswitchctl.compiler.vm_nic_facts import PLUGGABLE
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
 from vswitchctl.model.state.members import NAME_MAX, is_ours, node_name
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from vswitchctl.compiler.vifs import vm_facts
+from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.diagnostics.doctor.autostart import autostart_findings
 from vswitchctl.diagnostics.doctor.vms import findings
 from vswitchctl.diagnostics.inventory.views import Statuses

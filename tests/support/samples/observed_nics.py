@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.compiler.vifs import vm_facts
+from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, Vif, VifKey
 from vswitchctl.model.state.resources import (
     NetlinkState,

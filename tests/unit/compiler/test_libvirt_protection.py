@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
-from vswitchctl.compiler.vifs import vm_facts
+from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.drivers.netlink.bridge_port import port_settings

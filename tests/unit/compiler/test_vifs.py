@@ -19,7 +19,7 @@ from tests.support.samples.observed_nics import (
     ovs,
     where,
 )
-from vswitchctl.compiler.vifs import ENFORCEABLE, unexplained, vm_facts
+from vswitchctl.compiler.vm_nic_facts import ENFORCEABLE, unexplained, vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
 from vswitchctl.model.state.resources import (

@@ -11,7 +11,7 @@ import libvirt
 import pytest
 
 from tests.support.samples.observed_nics import KEY, LINK, MAC, TOPOLOGY, URI, domain, netlink, nic, ovs
-from vswitchctl.compiler.vifs import vm_facts
+from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import connection, reader_pool
 from vswitchctl.drivers.libvirt.domain_reader import is_incoming, read_domain

@@ -18,7 +18,7 @@ from vswitchctl.model.topology import Topology, entities
 from vswitchctl.topology.change_set import (
     document_change_set,
 )
-from vswitchctl.topology.sharing import shares_layout
+from vswitchctl.topology.object_reuse import shares_layout
 
 
 def rows(topology: Topology, sources: dict[str, str], part: Part | None, stored: Stored | None) -> Part:

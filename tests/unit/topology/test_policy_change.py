@@ -24,7 +24,7 @@ from vswitchctl.topology.change_set import (
 from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.policy_file import load_entry
-from vswitchctl.topology.sharing import POLICY_SECTIONS
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 from vswitchctl.topology.validate import all_checks, validate, validate_edit, validate_submitted
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from tests.support.paths import ROOT
 from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.topology import load
-from vswitchctl.topology.sharing import sharing
+from vswitchctl.topology.object_reuse import sharing
 
 
 def test_only_what_differs_is_new() -> None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.compiler.vifs import vm_facts
+from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains, VifKey
 from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState

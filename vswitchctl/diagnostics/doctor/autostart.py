@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from vswitchctl.compiler.vifs import PLUGGABLE
+from vswitchctl.compiler.vm_nic_facts import PLUGGABLE
 from vswitchctl.compiler.vm_nics import VmNic, vm_nics
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent

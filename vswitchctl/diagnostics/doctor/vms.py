@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import partial
 
-from vswitchctl.compiler.protection import UNPLUGGED, unprotected
+from vswitchctl.compiler.libvirt_protection import UNPLUGGED, unprotected
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.intent import Intent, Stored

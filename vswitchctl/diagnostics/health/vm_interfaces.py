@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from vswitchctl.compiler.vifs import PLUGGABLE
+from vswitchctl.compiler.vm_nic_facts import PLUGGABLE
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache, is_applied

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks
-from vswitchctl.features.libvirt_networks.compile import network_states, obsolete
+from vswitchctl.features.libvirt_networks.network_state import network_states, obsolete
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner

@@ -6,7 +6,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Callable
 
-from vswitchctl.compiler.vifs import names_other_network
+from vswitchctl.compiler.vm_nic_facts import names_other_network
 from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.drivers.libvirt.lease_file import Lease, write_leases
 from vswitchctl.memo import Latest

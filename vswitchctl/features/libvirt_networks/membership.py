@@ -14,7 +14,7 @@ from functools import partial
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.features.libvirt_networks.compile import foreign, joining_nics, missing, obsolete
+from vswitchctl.features.libvirt_networks.network_state import foreign, joining_nics, missing, obsolete
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.placement import placement

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.cluster.liveness import is_daemon_working
-from vswitchctl.features.libvirt_networks.compile import network_states
 from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus
 from vswitchctl.features.libvirt_networks.leases import LeasePublisher
 from vswitchctl.features.libvirt_networks.membership import REFUSED_NETWORKS, Membership
+from vswitchctl.features.libvirt_networks.network_state import network_states
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks

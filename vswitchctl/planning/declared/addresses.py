@@ -13,8 +13,8 @@ from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
 from vswitchctl.model.views.plan import AddressChange
 from vswitchctl.topology.addresses.automatic import NetworkAddresses
 from vswitchctl.topology.members import effective
+from vswitchctl.topology.object_reuse import shares_layout, sharing
 from vswitchctl.topology.queries.dhcp import lease_time_of
-from vswitchctl.topology.sharing import shares_layout, sharing
 
 
 def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]:

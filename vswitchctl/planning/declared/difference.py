@@ -17,8 +17,8 @@ from vswitchctl.model.topology import Interface, Link, Namespace, Router, Topolo
 from vswitchctl.model.views.plan import DeclaredChange, FieldChange
 from vswitchctl.planning.declared.pairing import pair_ordered, pair_unordered
 from vswitchctl.planning.declared.values import field_changes, written, written_keys
+from vswitchctl.topology.object_reuse import alike
 from vswitchctl.topology.queries.routing import default_gateways
-from vswitchctl.topology.sharing import alike
 
 SECTION_KINDS: Final = {
     "hosts": "host",

@@ -25,7 +25,7 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
     """Return the items that differ between two lists without order. Items with the same name are paired."""
     old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
     changed: list[Pair] = []
-    # Most unchanged items are the same objects (topology/sharing.py), and comparing their ids is cheap.
+    # Most unchanged items are the same objects (topology/object_reuse.py), and comparing their ids is cheap.
     identities: tuple[Callable[[Any], Hashable], ...] = (id, meaning, name_of)
     for identity in identities if old and new else ():
         pairs = _match({i: identity(old[i]) for i in old_indexes}, {i: identity(new[i]) for i in new_indexes})

@@ -15,7 +15,7 @@ from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, place_of, place_of_source
 from vswitchctl.topology.loading.model_validation import check_shape
-from vswitchctl.topology.sharing import POLICY_SECTIONS
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 from vswitchctl.topology.validate import entity_sources, validate_submitted
 
 _KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.features.libvirt_networks.compile import joining_nics, network_states, obsolete
+from vswitchctl.features.libvirt_networks.network_state import joining_nics, network_states, obsolete
 from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, is_ours, network_uuid, node_name

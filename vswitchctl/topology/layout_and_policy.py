@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.sharing import POLICY_SECTIONS
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 
 
 class Halves:
