@@ -9,8 +9,14 @@ from typing import Any
 from vswitchctl.drivers.ovsdb.ofports import Numbering
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
-from vswitchctl.model.state.queue import PortQueue
-from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, ObservedOvs, OvsState, PortKey
+from vswitchctl.model.state.resources import (
+    NetlinkState,
+    ObservedNetlink,
+    ObservedOvs,
+    OvsState,
+    PortKey,
+    PortQueue,
+)
 from vswitchctl.reconcile.remote.switches import NoKernel
 
 BRIDGE = "br0"

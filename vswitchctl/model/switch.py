@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.document.nat import Range
-from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.topology import Interface
 
 __all__ = [

@@ -10,8 +10,7 @@ from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.state.queue import PortQueue
-from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, PortKey
+from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, PortKey, PortQueue
 
 Progress = Callable[[int], None]
 """Called with the number of changes done since the last call."""

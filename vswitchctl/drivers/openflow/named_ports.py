@@ -9,8 +9,15 @@ from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 from vswitchctl.errors import ApplyError, Conflict
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
-from vswitchctl.model.state.queue import PortQueue
-from vswitchctl.model.state.resources import ObservedOvs, OvsBridgeSpec, OvsPortSpec, OvsState, Owner, PortKey
+from vswitchctl.model.state.resources import (
+    ObservedOvs,
+    OvsBridgeSpec,
+    OvsPortSpec,
+    OvsState,
+    Owner,
+    PortKey,
+    PortQueue,
+)
 
 Progress = Callable[[int], None]
 

@@ -32,8 +32,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
-from vswitchctl.model.state.queue import PortQueue
-from vswitchctl.model.state.resources import ObservedOvs, PortKey
+from vswitchctl.model.state.resources import ObservedOvs, PortKey, PortQueue
 from vswitchctl.time_scale import scaled
 
 Progress = Callable[[int], None]

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from vswitchctl.drivers.ovsdb.select import Row, many, select
-from vswitchctl.model.state.queue import PortQueue
-from vswitchctl.model.state.resources import OWNER_KEY, PortKey, parse_owner
+from vswitchctl.model.state.resources import OWNER_KEY, PortKey, PortQueue, parse_owner
 
 COLUMNS = {
     "Bridge": ("name", "ports"),

@@ -14,7 +14,7 @@ from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.queue import PortQueue
+from vswitchctl.model.state.resources import PortQueue
 from vswitchctl.model.views.connections import (
     MeterView,
     QueueView,

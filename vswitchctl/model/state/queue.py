@@ -1,13 +1,12 @@
-"""QoS queues of ports: those that we want, and all that Open vSwitch's database has. No I/O."""
+"""The desired QoS queues of a port. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    from vswitchctl.model.state.resources import Owner, PortKey
+from vswitchctl.model.state.owner import Owner
 
 SHOWN = 4
 """Maximum number of a port's queues that are named one by one."""
@@ -71,18 +70,3 @@ class QueuesSpec:
 def _few(texts: list[str]) -> list[str]:
     omitted = len(texts) - SHOWN
     return [*texts[:SHOWN], *([f"and {omitted} more"] if omitted > 0 else [])]
-
-
-@dataclass(frozen=True, slots=True)
-class PortQueue:
-    """A queue of a port's QoS. qos: its type. ours: it carries our mark. number: None of the QoS itself.
-
-    config: other_config of the queue, or of the QoS. owner: the interface that sends by it, of ours.
-    """
-
-    port: PortKey
-    qos: str
-    ours: bool
-    number: int | None = None
-    config: Mapping[str, str] = field(default_factory=dict)
-    owner: Owner | None = None

@@ -15,12 +15,13 @@ from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
+from vswitchctl.model.state.owner import OWNER_PREFIX as OWNER_PREFIX  # noqa: PLC0414
+from vswitchctl.model.state.owner import Owner as Owner  # noqa: PLC0414
 from vswitchctl.model.state.queue import QueuesSpec
 
-if TYPE_CHECKING:  # That module imports this module.
+if TYPE_CHECKING:
     from vswitchctl.model.switch import NextHopProbe
 
-OWNER_PREFIX = "vswitchctl:"
 OWNER_KEY = "vswitchctl"
 """`external_ids:vswitchctl=<topology>/<entity>` in OVSDB; `vswitchctl:<topology>/<entity>` as ifalias."""
 
@@ -29,21 +30,6 @@ ROUTE_PROTOCOL = 0x76
 
 ROOT = ""
 """The network namespace that the daemon runs in."""
-
-
-class Owner(NamedTuple):
-    """The entity of a topology that a resource exists for, e.g. ('two-tenants', 'links/web1:eth0--br-a')."""
-
-    topology: str
-    entity: str
-
-    @property
-    def text(self) -> str:
-        return f"{self.topology}/{self.entity}"
-
-    @property
-    def alias(self) -> str:
-        return f"{OWNER_PREFIX}{self.topology}/{self.entity}"
 
 
 def whole_topology(name: str) -> Owner:
@@ -525,3 +511,18 @@ class Facts:
     heard: Mapping[PortKey, frozenset[int]] = field(default_factory=dict)
     moved: frozenset[str] = frozenset()
     missing_modules: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class PortQueue:
+    """A queue of a port's QoS. qos: its type. ours: it carries our mark. number: None of the QoS itself.
+
+    config: other_config of the queue, or of the QoS. owner: the interface that sends by it, of ours.
+    """
+
+    port: PortKey
+    qos: str
+    ours: bool
+    number: int | None = None
+    config: Mapping[str, str] = field(default_factory=dict)
+    owner: Owner | None = None
