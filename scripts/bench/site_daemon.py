@@ -13,7 +13,10 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-gc.disable()  # As in `vswitchctl run`.
+from vswitchctl.cli.main import GC_THRESHOLD
+
+gc.set_threshold(GC_THRESHOLD)  # As in `vswitchctl run`.
+gc.disable()
 
 from stand_ins import Devices, NetlinkStandIn, OvsStandIn
 

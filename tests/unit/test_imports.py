@@ -8,7 +8,7 @@ import sys
 import pytest
 
 TOPOLOGIES = {"networkx", "vswitchctl.model.topology", "vswitchctl.topology"}
-UNUSED = {"eventlet", "dns"}
+UNUSED = {"eventlet.support.greendns", "dns"}
 """What libraries of ours import where it is installed, or only offer."""
 
 
@@ -36,6 +36,7 @@ UNUSED = {"eventlet", "dns"}
             {*TOPOLOGIES, *UNUSED, "cryptography", "httpx", "os_ken", "ovs", "pydantic", "pyroute2", "yaml"},
         ),
         ("vswitchctl.topology.loading.node_file, vswitchctl.topology.loading.policy_file", {"networkx"}),
+        ("vswitchctl.model.views.inventory", {*TOPOLOGIES, "vswitchctl.model.state.resources"}),
         ("vswitchctl.cli, vswitchctl.daemon.main", {*UNUSED, "cryptography", "fastapi"}),
     ],
 )

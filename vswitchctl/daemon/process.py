@@ -16,7 +16,7 @@ SWITCH_SECONDS = 0.001
 of 5 ms, for each of some hundred messages, was most of the duration of a flow dump."""
 
 COLLECT = (700, 10, 10)
-"""gc.set_threshold: Python's own. Commands, and the start, have another (`vswitchctl/cli/__init__.py`)."""
+"""gc.set_threshold: Python's own. Commands, and the start, have another (`vswitchctl/cli/main.py`)."""
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
 """Options of mallopt(3): malloc.h."""

@@ -1,7 +1,9 @@
 """One driver per outside system; nothing else does I/O on the host."""
 
-import sys
+import os
+import warnings
 
-# `ovs.poller` imports eventlet, with dnspython 250 ms and 20 MB, where os-ken has installed it, only to check
-# whether it is in use. It is not. None: there is no such module.
-sys.modules.setdefault("eventlet", None)  # type: ignore[arg-type]
+# os-ken installs eventlet, and `ovs.poller` imports it only to check that it is not in use. Without its DNS
+# resolver, eventlet loads in 20 ms instead of 300 ms.
+os.environ.setdefault("EVENTLET_NO_GREENDNS", "yes")
+warnings.filterwarnings("ignore", r"\s*Eventlet is deprecated")

@@ -1,44 +1,47 @@
 """The desired state and the observed state of a host. OpenFlow apps may import the names in `__all__`."""
 
-from vswitchctl.model.state.resources import (
-    OWNER_KEY,
-    OWNER_PREFIX,
-    ROOT,
-    ROUTE_PROTOCOL,
-    AnsweredGateway,
-    BondSpec,
-    DesiredState,
-    Device,
-    Facts,
-    Foreign,
-    HostPortSpec,
-    LinuxBridgeSpec,
-    NamespaceSpec,
-    NetlinkState,
-    ObservedNetlink,
-    ObservedOvs,
-    OvsBridgeSpec,
-    OvsPortSpec,
-    OvsState,
-    Owner,
-    PortKey,
-    Remark,
-    RouteSpec,
-    ServiceSpec,
-    TapSpec,
-    TunnelEnds,
-    TunnelSpec,
-    TunSpec,
-    UnderlaySpec,
-    VethEnd,
-    VethSpec,
-    VifMarks,
-    carries_bond,
-    carries_tunnels,
-    parse_alias,
-    parse_owner,
-    whole_topology,
-)
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from vswitchctl.model.state.resources import (
+        OWNER_KEY,
+        OWNER_PREFIX,
+        ROOT,
+        ROUTE_PROTOCOL,
+        AnsweredGateway,
+        BondSpec,
+        DesiredState,
+        Device,
+        Facts,
+        Foreign,
+        HostPortSpec,
+        LinuxBridgeSpec,
+        NamespaceSpec,
+        NetlinkState,
+        ObservedNetlink,
+        ObservedOvs,
+        OvsBridgeSpec,
+        OvsPortSpec,
+        OvsState,
+        Owner,
+        PortKey,
+        Remark,
+        RouteSpec,
+        ServiceSpec,
+        TapSpec,
+        TunnelEnds,
+        TunnelSpec,
+        TunSpec,
+        UnderlaySpec,
+        VethEnd,
+        VethSpec,
+        VifMarks,
+        carries_bond,
+        carries_tunnels,
+        parse_alias,
+        parse_owner,
+        whole_topology,
+    )
 
 __all__ = [
     "OWNER_KEY",
@@ -79,3 +82,12 @@ __all__ = [
     "parse_owner",
     "whole_topology",
 ]
+
+
+def __getattr__(name: str) -> object:
+    """Import the resources on first use (PEP 562). Most commands need only a small module of this package."""
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from vswitchctl.model.state import resources
+
+    return getattr(resources, name)
