@@ -15,13 +15,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.drivers.syscalls import (
-    HOST_NAMESPACES,
-    MS_PRIVATE,
-    MS_REC,
-    mount,
-    unshare,
-)
+from vswitchctl.drivers.syscalls import HOST_NAMESPACES, MS_PRIVATE, MS_REC, mount, unshare
 
 LOCK: Final = "running"
 """The lock file in DIRECTORY, held by process 1: F_GETLK (fcntl(2)) gives the holder's process id, and a lock

@@ -20,10 +20,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.processes.pidfile import read_pid, wait_exit
-from vswitchctl.drivers.syscalls import (
-    HOST_NAMESPACES,
-    setns,
-)
+from vswitchctl.drivers.syscalls import HOST_NAMESPACES, setns
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.lab.boot import COPIED, LOCK
 from vswitchctl.time_scale import scaled

@@ -19,10 +19,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from vswitchctl.cli.commands import FILES
-from vswitchctl.drivers.syscalls import (
-    HOST_NAMESPACES,
-    setns,
-)
+from vswitchctl.drivers.syscalls import HOST_NAMESPACES, setns
 
 IMPORTED = [
     *(f"vswitchctl.cli.{file}" for file in dict.fromkeys(FILES.values())),

@@ -4,24 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.drivers.ovsdb.bridge_settings import (
-    DISABLED_FEATURES,
-    MAC_AGEING,
-    OPENFLOW,
-    bridge_config,
-)
-from vswitchctl.drivers.ovsdb.commands import (
-    ChangeCommand,
-    RowIndex,
-)
+from vswitchctl.drivers.ovsdb.bridge_settings import DISABLED_FEATURES, MAC_AGEING, OPENFLOW, bridge_config
+from vswitchctl.drivers.ovsdb.commands import ChangeCommand, RowIndex
 from vswitchctl.drivers.ovsdb.port_qos import mark
 from vswitchctl.errors import Conflict
-from vswitchctl.model.state.resources import (
-    OWNER_KEY,
-    OvsBridgeSpec,
-    carries_bond,
-    carries_tunnels,
-)
+from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, carries_bond, carries_tunnels
 
 
 class DeleteBridgeCommand(ChangeCommand):

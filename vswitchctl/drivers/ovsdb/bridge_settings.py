@@ -7,11 +7,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from vswitchctl.drivers.ovsdb.port_qos import only
-from vswitchctl.model.state.resources import (
-    Owner,
-    carries_bond,
-    carries_tunnels,
-)
+from vswitchctl.model.state.resources import Owner, carries_bond, carries_tunnels
 
 DISABLED_FEATURES: Final = ("stp_enable", "rstp_enable", "mcast_snooping_enable")
 

@@ -1,6 +1,6 @@
 """The parts that the commands for bridges and ports share: an index of rows, and the ownership checks.
 
-ovsdbapp's own commands for bridges and ports do not check who owns a row. They also search the tables for
+ovsdbapp's own commands for bridges and ports do not check a row's owner. They also search the tables for
 each name, so the cost of a transaction would grow with the square of its ports.
 """
 
@@ -15,10 +15,7 @@ from vswitchctl.drivers.ovsdb.port_qos import QosWriter, mark
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
-from vswitchctl.model.state.resources import (
-    OvsPortSpec,
-    PortKey,
-)
+from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 
 
 class RowIndex:

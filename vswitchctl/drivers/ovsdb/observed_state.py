@@ -9,10 +9,7 @@ from typing import Any
 from uuid import UUID
 
 from vswitchctl.drivers.ovsdb.bonds import bond_state, parse_bond, without_link
-from vswitchctl.drivers.ovsdb.bridge_settings import (
-    MAC_AGEING,
-    bridge_drift,
-)
+from vswitchctl.drivers.ovsdb.bridge_settings import MAC_AGEING, bridge_drift
 from vswitchctl.drivers.ovsdb.port_qos import mark, only, parse_queues, qos_drift
 from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
     BFD,

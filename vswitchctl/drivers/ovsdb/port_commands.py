@@ -15,18 +15,10 @@ from vswitchctl.drivers.ovsdb.commands import (
 )
 from vswitchctl.drivers.ovsdb.port_qos import holds_queues, mark, only
 from vswitchctl.drivers.ovsdb.transaction import Command
-from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
-    BFD,
-    HEARTBEAT,
-    port_options,
-)
+from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import BFD, HEARTBEAT, port_options
 from vswitchctl.drivers.ovsdb.vifs import adopt, give_back, set_vif
 from vswitchctl.errors import Conflict
-from vswitchctl.model.state.resources import (
-    OWNER_KEY,
-    OvsPortSpec,
-    PortKey,
-)
+from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
 
 
 class DeletePortCommand(ChangeCommand):

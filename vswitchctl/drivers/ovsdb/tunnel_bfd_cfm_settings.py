@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from vswitchctl.model.state.resources import (
-    OvsPortSpec,
-    TunnelSpec,
-)
+from vswitchctl.model.state.resources import OvsPortSpec, TunnelSpec
 from vswitchctl.time_scale import scaled
 
 _BFD_MS: Final = f"{scaled(300):.0f}"

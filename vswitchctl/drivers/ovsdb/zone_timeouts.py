@@ -14,10 +14,7 @@ from typing import Final
 
 from ovsdbapp.backend.ovs_idl.idlutils import RowNotFound
 
-from vswitchctl.drivers.ovsdb.commands import (
-    IncrementNextCfgCommand,
-    root_row,
-)
+from vswitchctl.drivers.ovsdb.commands import IncrementNextCfgCommand, root_row
 from vswitchctl.drivers.ovsdb.port_qos import only
 from vswitchctl.drivers.ovsdb.replica_schema import TIMEOUTS_SCHEMA
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
