@@ -12,12 +12,11 @@ from pydantic import create_model
 from tests.support.paths import ROOT
 from vswitchctl import __version__
 from vswitchctl.model.document.declaration import Model, Quantity, declared_keys, key, nested_models
-from vswitchctl.model.document.node_change import NodeChange
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.topology import Interface, Namespace, PortGroup, Topology
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.single_node import change_issues
+from vswitchctl.topology.single_node import node_issues
 
 RECORDS = {
     path.parent.name: version
@@ -97,18 +96,19 @@ nodes:
   ids: {kind: namespace, bridge: br, interfaces: {eth0: {network: web}}}
 """).require()
 
-    def mirror_to(end: str) -> NodeChange:
+    def mirror_to(end: str, without: str = "") -> Topology:
         interfaces = {"eth0": FutureInterface(network="web", mirror_to=[end])}
-        node = FutureNamespace(kind="namespace", tenant="lab", interfaces=interfaces)
-        return NodeChange("web1", node, plain.links[:1])
+        nodes = plain.nodes | {"web1": FutureNamespace(kind="namespace", tenant="lab", interfaces=interfaces)}
+        nodes.pop(without, None)
+        links = tuple(link for link in plain.links if f"{without}:eth0" not in link.ends)
+        return FutureTopology.model_construct(**dict(plain) | {"nodes": nodes, "links": links})
 
-    def errors(change: NodeChange) -> list[str]:
-        before = mirror_to("ids:eth0").applied(FutureTopology.model_construct(**dict(plain)))
-        return [issue.message for issue in change_issues(before, change)]
+    def errors(changed_node: str, after: Topology) -> list[str]:
+        return [issue.message for issue in node_issues(mirror_to("ids:eth0"), after, changed_node)]
 
-    assert errors(mirror_to("ids")) == errors(NodeChange("web1", None)) == []
-    assert errors(mirror_to("ids:eth1")) == ["unknown interface 'ids:eth1'"]
-    assert errors(NodeChange("ids", None)) == ["unknown node 'ids'"]
+    assert errors("web1", mirror_to("ids")) == errors("web1", mirror_to("ids:eth0", without="web1")) == []
+    assert errors("web1", mirror_to("ids:eth1")) == ["unknown interface 'ids:eth1'"]
+    assert errors("ids", mirror_to("ids:eth0", without="ids")) == ["unknown node 'ids'"]
 
 
 @pytest.mark.parametrize(
