@@ -49,7 +49,7 @@ def test_packets_pass_an_inserted_table_and_commands_name_it(stack: Stack, tmp_p
 
     assert [view["table"] for view in stack.json("flows", "--table", "mirror")] == ["mirror"] * 2
     assert "then mirror" in stack.json("flows", "--table", "qos_to")[0]["words"]
-    trace = stack.json("trace", "web", "client")
+    trace = stack.json("trace", "web", "client")["forth"]
     assert trace["verdict"] == "delivered"
     assert [hop["table"] for hop in trace["hops"]][-3:] == ["qos_to", "mirror", "output"]
 
