@@ -93,7 +93,7 @@ def switches_for_meters(
         Switch(
             bridge,
             owner,
-            ports=ports[bridge],
+            ports=ports.get(bridge, ()),
             macs=macs[bridge].macs,
             addresses=macs[bridge].addresses,
             sent_on=macs[bridge].sent_on,

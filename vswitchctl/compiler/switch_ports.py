@@ -8,7 +8,6 @@ from operator import attrgetter
 from typing import Any
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
-from vswitchctl.compiler.endpoints import Endpoint
 from vswitchctl.compiler.feature_hooks import Collected
 from vswitchctl.compiler.forwarding_plan import (
     ForwardingPlan,
@@ -51,11 +50,6 @@ def pending_ports(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[Owner,
     return {**reasons, **wiring.refused}
 
 
-@step(host_wiring, port_numbers, compare=True)
-def _port_owners(wiring: Wiring, numbers: PortNumbers) -> dict[tuple[str, str], Owner]:
-    return {place: wiring.ovs.ports[wiring.ports[place]].owner for place in numbers}
-
-
 @step(host_wiring, own_ofports, compare=True)
 def _vlan_handovers(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[tuple[str, str], VlanHandover]:
     return {
@@ -65,19 +59,22 @@ def _vlan_handovers(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[tupl
     }
 
 
+@step(host_wiring)
+def _link_owners(wiring: Wiring) -> dict[tuple[str, str], Owner]:
+    return {place: wiring.ovs.ports[key].owner for place, key in wiring.ports.items()}
+
+
 @step(
-    ITEMS,
     forwarding_plan,
     uplink_nodes,
     port_numbers,
-    _port_owners,
+    _link_owners,
     port_memberships,
     _vlan_handovers,
     Collected(lambda _, hooks: hooks.port_fields),
     compare=True,
 )
-def switch_ports(
-    items: Items,
+def _port_columns(
     plan: ForwardingPlan,
     uplinks: Mapping[str, Uplink],
     numbers: PortNumbers,
@@ -85,55 +82,42 @@ def switch_ports(
     memberships: Mapping[tuple[str, str], tuple[Membership, ...]],
     vlans: Mapping[tuple[str, str], VlanHandover],
     feature_fields: Mapping[str, Mapping[str, object]],
-) -> dict[str, tuple[SwitchPort, ...]]:
+) -> dict[str, list[Any]]:
+    """Return a table with a row for each port, and columns for the bridge and the fields of `SwitchPort`."""
+    peers = [peer for _, peer in numbers]
+    endpoints = list(map(plan.ends.get, peers))
+    natives = plan.natives
+    columns: dict[str, Iterable[Any]] = {
+        "bridge": [bridge for bridge, _ in numbers],
+        "ofport": numbers.values(),
+        "owner": map(owners.__getitem__, numbers),
+        "memberships": [memberships.get(place) or _expected_networks(plan, place[1]) for place in numbers],
+        "endpoint": map(bool, endpoints),
+        "interface": [endpoint and endpoint.interface for endpoint in endpoints],
+        "vlan": map(vlans.get, numbers),
+        "native": [
+            numbers.get((bridge, natives[peer])) if peer in natives else None for bridge, peer in numbers
+        ],
+        "outside": map(uplinks.__contains__, peers),
+    }
+    columns |= {name: map(values.get, peers) for name, values in feature_fields.items()}
+    return {name: list(column) for name, column in columns.items()}
+
+
+def _expected_networks(plan: ForwardingPlan, peer: str) -> tuple[Membership, ...]:
+    """Return the network of a VM at another bridge, whose port must be ready before the VM migrates here."""
+    return (end_membership(plan, peer, plan.ends[peer].interface.network),) if peer in plan.ends else ()
+
+
+@step(ITEMS, _port_columns)
+def switch_ports(items: Items, columns: Mapping[str, Sequence[Any]]) -> dict[str, tuple[SwitchPort, ...]]:
     """Return the ports of each bridge. An unchanged port stays the same object, so its flows stay cached."""
-    names, peers = tuple(feature_fields), [peer for _, peer in numbers]
-    rows = zip(*(map(values.get, peers) for values in feature_fields.values()), strict=True)
-    ports = defaultdict[str, list[SwitchPort]](list)
-    for place, ofport in numbers.items():
-        bridge, peer = place
-        endpoint, networks = plan.ends.get(peer), memberships.get(place, ())
-        if endpoint is not None and not networks:
-            # The VM is at another bridge. Its port must be ready before the VM migrates to this host.
-            networks = (end_membership(plan, peer, endpoint.interface.network),)
-        native = numbers.get((bridge, plan.natives[peer])) if peer in plan.natives else None
-        ports[bridge].append(
-            items.get(
-                place,
-                _port,
-                ofport,
-                owners[place],
-                networks,
-                endpoint,
-                vlans.get(place),
-                native,
-                peer in uplinks,
-                names,
-                next(rows, ()),
-            )
-        )
-    return {bridge: tuple(sorted(ports[bridge], key=attrgetter("ofport"))) for bridge in plan.bridges}
+    rows = zip(*(columns[name] for name in SwitchPort._fields), strict=True)
+    by_bridge = defaultdict[str, list[SwitchPort]](list)
+    for key, row in zip(zip(columns["bridge"], columns["ofport"], strict=True), rows, strict=True):
+        by_bridge[key[0]].append(items.get(key, _port, row))
+    return {bridge: tuple(sorted(ports, key=attrgetter("ofport"))) for bridge, ports in by_bridge.items()}
 
 
-def _port(
-    ofport: int,
-    owner: Owner,
-    memberships: tuple[Membership, ...],
-    endpoint: Endpoint | None,
-    vlan: VlanHandover | None,
-    native: int | None,
-    is_uplink: bool,
-    field_names: Sequence[str],
-    field_values: Sequence[Any],
-) -> SwitchPort:
-    return SwitchPort(
-        ofport,
-        owner,
-        memberships,
-        endpoint=endpoint is not None,
-        vlan=vlan,
-        native=native,
-        outside=is_uplink,
-        interface=None if endpoint is None else endpoint.interface,
-        **dict(zip(field_names, field_values, strict=True)),
-    )
+def _port(row: Sequence[Any]) -> SwitchPort:
+    return SwitchPort._make(row)

@@ -218,7 +218,7 @@ def test_a_port_that_is_gone_is_forgotten() -> None:
     port = compiler.evaluate(switch_ports, stored(topology), facts)["br0"][0]
     fewer = Facts({key: number for key, number in facts.ofports.items() if number == port.ofport})
     assert compiler.evaluate(switch_ports, stored(topology), fewer)["br0"][0] is port
-    assert compiler.evaluate(switch_ports, stored(topology), Facts())["br0"] == ()
+    assert compiler.evaluate(switch_ports, stored(topology), Facts()) == {}
     unreferenced = object()
     assert sys.getrefcount(port) == sys.getrefcount(unreferenced)
 

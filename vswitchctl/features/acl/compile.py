@@ -22,20 +22,31 @@ def _coverage(acl_sets: Sequence[AclSet]) -> dict[int, Coverage]:
     return {acl_set.number: acl_set.coverage for acl_set in acl_sets}
 
 
-@step(all_endpoints, port_numbers, ZONES, _set_numbers, _coverage)
-def _port_acls(
+@step(all_endpoints, ZONES, _set_numbers, _coverage)
+def _interface_acls(
     endpoints: Mapping[str, Endpoint],
-    ports: PortNumbers,
     zones: Mapping[str, int],
     numbers: Mapping[Names, int],
     coverage: Mapping[int, Coverage],
-) -> dict[str, PortAcl]:
-    acls = {}
-    for _, end in ports:
-        endpoint = endpoints.get(end)
-        if endpoint is not None and (names := endpoint.interface.acls):
-            number = numbers[names]
-            acls[end] = PortAcl(endpoint.owner, zones[end], number, coverage[number])
+) -> tuple[dict[str, PortAcl], set[str]]:
+    """Return the ACLs of the interfaces, and the interfaces that have ACLs but no conntrack zone."""
+    acls, without_zone = {}, set()
+    for end, endpoint in endpoints.items():
+        if names := endpoint.interface.acls:
+            if end in zones:
+                acls[end] = PortAcl(endpoint.owner, zones[end], numbers[names], coverage[numbers[names]])
+            else:
+                without_zone.add(end)
+    return acls, without_zone
+
+
+@step(_interface_acls, port_numbers)
+def _port_acls(interfaces: tuple[dict[str, PortAcl], set[str]], ports: PortNumbers) -> dict[str, PortAcl]:
+    """Return the ACLs of the ports. A missing zone is an error, because the port would not be filtered."""
+    acls, without_zone = interfaces
+    for _, end in ports if without_zone else ():
+        if end in without_zone:
+            raise KeyError(end)
     return acls
 
 

@@ -108,6 +108,8 @@ def _port_limits(
     items: Items, layout: Topology, meters: Mapping[str, int], ports: PortNumbers
 ) -> dict[str, PortLimits | None]:
     marks_packets = any(profile.dscp is not None for profile in layout.qos.values())
+    if not marks_packets and not meters:
+        return {}
     return {
         end: port_limits(layout, meters, end, items) for _, end in ports if marks_packets or end in meters
     }
