@@ -46,7 +46,7 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, MeterApp
-from vswitchctl.topology.layout_and_policy import Halves
+from vswitchctl.topology.layout_and_policy import LayoutSplitter
 
 T = TypeVar("T")
 State = TypeVar("State", NetlinkState, OvsState)
@@ -119,7 +119,7 @@ class TopologyCompiler:
     def __init__(self, apps: Sequence[App]) -> None:
         self._apps = apps
         self._cache = _create_cache(apps)
-        self._split = Halves()
+        self._split = LayoutSplitter()
         self._flows: dict[str, FlowCompiler] = {}
 
     def evaluate(self, value: Value[T], stored: Stored, facts: Facts) -> T:

@@ -33,7 +33,7 @@ class CandidateNumbers:
         self._allocated = Latest(_allocated)
 
     def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> Numbers:
-        """layout: of the candidate, see `Halves`. stored: what it replaces. Raises Conflict."""
+        """layout: of the candidate, see `LayoutSplitter`. stored: what it replaces. Raises Conflict."""
         others = (one for name, one in intent.items() if name != layout.name)
         return self._allocated(
             layout, home, stored.tags, stored.zones, stored.meters, stored.vnis, *others

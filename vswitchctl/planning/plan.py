@@ -48,7 +48,7 @@ from vswitchctl.planning.vm_protection import lost_members, machine_warnings, re
 from vswitchctl.reconcile.flow_dry_run import refuse_flows
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
-from vswitchctl.topology.layout_and_policy import Halves
+from vswitchctl.topology.layout_and_policy import LayoutSplitter
 from vswitchctl.topology.members import addresses, with_members
 from vswitchctl.topology.object_reuse import sharing
 from vswitchctl.topology.queries.current_hosts import relocated
@@ -104,7 +104,7 @@ class Planner:
         self._features = tuple(load_hooks(PlanHooks).values())
         all_checks()  # The first request should not have to wait for the imports.
         self._remote = RemotePlanner(loop, apps)
-        self._halves, self._declared, self._numbers = Halves(), Halves(), CandidateNumbers()
+        self._halves, self._declared, self._numbers = LayoutSplitter(), LayoutSplitter(), CandidateNumbers()
         self._accepted: tuple[object, ...] = ()
         self._refuse_invalid = Latest(refuse_invalid)
 

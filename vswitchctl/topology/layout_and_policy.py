@@ -7,7 +7,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 
 
-class Halves:
+class LayoutSplitter:
     """A half that did not change is the same object: identity is compared, as in `memo.py`."""
 
     def __init__(self) -> None:

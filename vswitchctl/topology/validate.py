@@ -29,7 +29,7 @@ from vswitchctl.topology.checks import names as check_names
 from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
-from vswitchctl.topology.layout_and_policy import Halves
+from vswitchctl.topology.layout_and_policy import LayoutSplitter
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import Placing
@@ -234,7 +234,7 @@ class _Submitted:
     """
 
     def __init__(self) -> None:
-        self._halves = Halves()
+        self._halves = LayoutSplitter()
         self._contents = Latest(_content), Latest(_content)
         self._last: tuple[tuple[bytes, bytes], tuple[Issue, ...]] = (b"", b""), ()
         self._of_layout: tuple[bytes, tuple[Issue, ...]] = b"", ()

@@ -255,7 +255,7 @@ def test_the_manual_lists_each_limit() -> None:
         MAX_FORWARD_FLOWS,
         MAX_ROUTE_COPIES,
         flow_limits.MAX_NETWORK_COPIES,
-        budget.MOST_FLOWS,
+        budget.MAX_FLOWS_PER_ACL,
         budget.MAX_ACL_FLOWS,
         MAX_ALLOWED_PAIRS,
         free_addresses.MAX_FURTHER_ADDRESSES,

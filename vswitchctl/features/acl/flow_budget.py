@@ -16,7 +16,7 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text
 
-MOST_FLOWS = 10_000
+MAX_FLOWS_PER_ACL = 10_000
 """Maximum flows of an ACL on a bridge: replacing all of them still fits one atomic bundle (20,000)."""
 
 
@@ -74,7 +74,7 @@ def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[A
 def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Iterator[Finding]:
     """A finding for each ACL over the limit. place: where a path of the topology was written."""
     for cost in costs:
-        if cost.flows > MOST_FLOWS:
+        if cost.flows > MAX_FLOWS_PER_ACL:
             worst = max(range(len(cost.rules)), key=cost.rules.__getitem__)
             path: Path = ("acls", cost.name)
             at, costly = place(path), place((*path, worst))
@@ -85,7 +85,7 @@ def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Ite
                 at.line,
                 path_text(path),
                 (
-                    f"the ACL needs {cost.flows} flows, but the limit is {MOST_FLOWS}. "
+                    f"the ACL needs {cost.flows} flows, but the limit is {MAX_FLOWS_PER_ACL}. "
                     f"Rule {rule} is the largest rule and needs {cost.rules[worst]} flows"
                 ),
                 (
@@ -101,7 +101,7 @@ def _measure_acls(topology: Topology) -> Usage:
     A bridge has the flows of an ACL once for each different list of ACLs that its interfaces name.
     """
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
-    if sum(len(interface.acls) for interface in filtered.values()) * MOST_FLOWS <= MAX_ACL_FLOWS:
+    if sum(len(interface.acls) for interface in filtered.values()) * MAX_FLOWS_PER_ACL <= MAX_ACL_FLOWS:
         return Usage()  # Even if every ACL has the maximum size, the sum is within the limit.
     attached, hosts = wires(topology).attached, placement(topology)
     uses = {(attached[one.network].get(end, ""), one.acls) for end, one in filtered.items()}
@@ -115,7 +115,7 @@ def _measure_acls(topology: Topology) -> Usage:
 
 
 _BUDGET = EntityBudget(
-    maximum=MOST_FLOWS,
+    maximum=MAX_FLOWS_PER_ACL,
     measure=lambda topology: {cost.name: cost.flows for cost in acl_costs(topology)},
     check=lambda topology, names, place: over_budget(acl_costs(topology, names), place),
 )

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import (
@@ -152,6 +151,3 @@ def network_states(
                 iter(domains.silent.values()), "the daemon is not configured to connect to libvirt"
             )
     return pending, {owner: Remark("pending", why) for owner, why in found.items()}
-
-
-HOOKS = CompileHooks()

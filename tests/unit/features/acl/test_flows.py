@@ -18,7 +18,7 @@ from vswitchctl.compiler.compile import compile_topology, provisional
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
 from vswitchctl.features.acl.compile_rules import AclSets, acl_rules, distinct
-from vswitchctl.features.acl.flow_budget import MOST_FLOWS, acl_costs, over_budget
+from vswitchctl.features.acl.flow_budget import MAX_FLOWS_PER_ACL, acl_costs, over_budget
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.rows import to_part
@@ -116,7 +116,7 @@ def test_growth_is_by_sum_and_never_by_product(versions: int) -> None:
 
 
 def test_an_acl_that_costs_too_much_is_refused_with_the_rule_that_does() -> None:
-    addresses = [f"10.{1 + (n >> 16)}.{n >> 8 & 255}.{n & 255}/32" for n in range(MOST_FLOWS)]
+    addresses = [f"10.{1 + (n >> 16)}.{n >> 8 & 255}.{n & 255}/32" for n in range(MAX_FLOWS_PER_ACL)]
     groups = {"g": {"addresses": addresses}}
     rule = {**ALLOW, "from": {"group": "g"}}
     assert [str(f) for f in over_budget(acl_costs(lan({"a": [rule]}, groups=groups)), place)] == []
