@@ -26,7 +26,7 @@ def refuse_used_uplinks(
     """Raise Conflict where a device that this host needs would become a port of the kernel's datapath.
 
     uplinks: those on this host. moved: devices with a port that the host uses in their place.
-    A reconcile pass decides likewise: `_Wiring._uplink` in compiler/wiring.py.
+    A reconcile pass decides likewise: `add_uplink` in compiler/wiring_uplinks.py.
     """
     devices = coming((one.device for one in uplinks), ovs)
     found = uses(devices) if devices else {}

@@ -33,7 +33,7 @@ from vswitchctl.drivers.dnsmasq.instance import RESOLVERS
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 
 ADDRESS: Final = ("127.0.0.1", 5353)
-"""Where a dnsmasq sends queries for names that it does not know: `features/dhcp/compile.py`."""
+"""dnsmasq sends queries for unknown names here. See `features/dhcp/compile_dnsmasq.py`."""
 
 MAX_PENDING_QUERIES: Final = 1024
 """If this many queries of one network are waiting for a reply, the relay drops further queries."""

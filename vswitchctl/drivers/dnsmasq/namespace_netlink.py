@@ -16,7 +16,7 @@ from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
 from vswitchctl.errors import VswitchctlError
 
 DEVICE: Final = "eth0"
-"""The service's device inside its namespace, as named in `features/dhcp/compile.py`."""
+"""The service's device inside its namespace, as named in `features/dhcp/compile_dnsmasq.py`."""
 
 Result = TypeVar("Result")
 

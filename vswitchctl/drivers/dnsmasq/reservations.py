@@ -1,4 +1,4 @@
-"""Reads the reservations from the files of a dnsmasq, which `features/dhcp/compile.py` generates."""
+"""Reads the reservations from the files that `features/dhcp/compile_dnsmasq.py` generates."""
 
 from __future__ import annotations
 
