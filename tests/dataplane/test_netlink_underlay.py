@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.switch.netlink_host import NO_OVS, Host, netlink_host, until
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import NetlinkState, OvsState, RouteSpec, UnderlaySpec
 from vswitchctl.reconcile.device_diff import plan_wiring

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.support.samples.pipeline_document import DOCUMENT, SAMPLE, compiled, lines_of
 from vswitchctl.compiler.flows import FlowCompiler
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import load_apps

@@ -17,7 +17,7 @@ from tests.support.lab.segment import Host, inside
 from tests.support.lab.tunnels import apply, topology
 from tests.support.traffic import frames
 from tests.support.traffic.pings import unanswered
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 
 
 @pytest.fixture(

@@ -22,7 +22,7 @@ from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import Forbidden, NotFound, Unreachable
 from vswitchctl.features.routing.views import router_views
 from vswitchctl.memo import Latest
-from vswitchctl.model.device_names import service_end
+from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.acls import AclLogLine

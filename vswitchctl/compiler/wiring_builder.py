@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.checksum_detour import Detour
 from vswitchctl.compiler.used_uplinks import KernelUplink
-from vswitchctl.model.device_names import device_name
+from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.state.resources import (
     Facts,

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from vswitchctl.compiler.cache import Items
 from vswitchctl.compiler.wiring_builder import WiringBuilder, datapath_type
 from vswitchctl.compiler.wiring_uplinks import add_uplink
-from vswitchctl.model.device_names import device_name
 from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.state.resources import (
     ROOT,
     Facts,

@@ -6,9 +6,9 @@ whole document, such as the search for duplicate addresses.
 
 from __future__ import annotations
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.acl import Cidr, Group, Rule
 from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import ClientDhcp, DhcpSwitch
 from vswitchctl.model.document.hosts import Host, Route
 from vswitchctl.model.document.interfaces import AllowedPair, Interface, PortGroup

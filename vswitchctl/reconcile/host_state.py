@@ -17,7 +17,7 @@ from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
 from vswitchctl.memo import Latest, Steady
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Intent

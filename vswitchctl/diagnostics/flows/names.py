@@ -9,7 +9,7 @@ from functools import cached_property
 
 from vswitchctl.diagnostics.flows.physical_lans import LanPaths
 from vswitchctl.errors import NotFound
-from vswitchctl.model.device_names import service_end
+from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end

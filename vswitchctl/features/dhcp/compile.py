@@ -26,7 +26,7 @@ from vswitchctl.compiler.inputs import LAYOUT, local_layout
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.compiler.wiring_builder import WiringBuilder
 from vswitchctl.features.dhcp.compile_dnsmasq import DEVICE, ServicePlace, compile_services
-from vswitchctl.model.device_names import service_end
+from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.state.resources import (
     ROOT,
     NamespaceSpec,

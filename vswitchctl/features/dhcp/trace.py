@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
     TracedService,
     TraceHooks,
 )
-from vswitchctl.model.device_names import service_end
+from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.topology.queries.dhcp import (

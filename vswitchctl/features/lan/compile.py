@@ -16,8 +16,8 @@ from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import HOST_END, Wiring, WiringBuilder
 from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.features.nat.compile_translations import NatPlan, bridge_translations, nat_plan
-from vswitchctl.model.device_names import device_name
 from vswitchctl.model.document.derived_macs import vlan_probe_station
+from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.state.resources import AnsweredGateway, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Membership, SwitchNat, VlanResponder
 from vswitchctl.model.topology import Topology, Uplink

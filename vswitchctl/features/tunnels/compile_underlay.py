@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.inputs import APPS, DEVICES, OFPORTS, TUNNEL_ENDS
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.state.resources import (
     DesiredState,
     Device,

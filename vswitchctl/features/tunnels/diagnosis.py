@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from ipaddress import ip_interface
 from typing import NamedTuple
 
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.state.host_facts import Echo
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import Device

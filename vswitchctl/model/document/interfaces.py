@@ -10,9 +10,9 @@ from pydantic import (
     model_validator,
 )
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import ClientDhcp
 from vswitchctl.model.document.qos import Storm
 from vswitchctl.model.document.spellings import (

@@ -10,10 +10,10 @@ from pydantic import (
     WithJsonSchema,
 )
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.address_ranges import one_range
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import DhcpSwitch
 from vswitchctl.model.document.interfaces import PortGroup
 from vswitchctl.model.document.qos import Storm

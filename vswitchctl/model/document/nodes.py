@@ -15,9 +15,9 @@ from pydantic import (
     Tag,
 )
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.hosts import Route
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.qos import Rate, Storm

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document import patterns, releases
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.nat import Forward, OuterAddress, Pool
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,

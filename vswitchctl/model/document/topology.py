@@ -13,11 +13,11 @@ from pydantic import (
     model_validator,
 )
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document import derived_macs
 from vswitchctl.model.document.acl import Group, Rule
 from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.hosts import Host
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.links import Link, link_name, split_end

@@ -13,9 +13,9 @@ from pydantic import (
     StringConstraints,
 )
 
-from vswitchctl.model.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.address_ranges import address_range
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.spellings import (
     address,

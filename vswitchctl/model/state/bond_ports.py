@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from vswitchctl.model.device_names import device_name
+from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.state.resources import PortKey
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vswitchctl.compiler.compile import Compiler, provisional
-from vswitchctl.model.device_names import underlay_bridge
+from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Device, Facts, Owner, RouteSpec
