@@ -12,8 +12,8 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator
 
 from vswitchctl import config_file
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.ovsdb_addresses import check_private_way
-from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.time_scale import scaled
 
 PREFIX: Final = config_file.PREFIX

@@ -7,10 +7,9 @@ from typing import Any
 
 from vswitchctl.compiler.cache import Cache, Step, Value, step
 from vswitchctl.model.document.placement import local_part
-from vswitchctl.model.rule_places import Places
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
-from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.intent import Places, Stored
 from vswitchctl.model.state.resources import Device, Facts, PortKey, TunnelEnds
 from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App

@@ -39,8 +39,7 @@ from vswitchctl.intent.tables import (
 )
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.spellings import STORED
-from vswitchctl.model.rule_places import NO_PLACES, Places
-from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.intent import NO_PLACES, Places, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.object_reuse import alike
 

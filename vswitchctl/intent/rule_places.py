@@ -12,7 +12,7 @@ from difflib import SequenceMatcher
 from itertools import pairwise
 
 from vswitchctl.model.document.acl import MAX_RULES, Rule
-from vswitchctl.model.rule_places import Acls, Places, places_in
+from vswitchctl.model.state.intent import Acls, Places, places_in
 
 STEP = 16
 """The gap left after a rule where there is room: rules are often inserted at the same place again."""

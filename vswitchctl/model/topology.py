@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from vswitchctl.model.document.acl import Cidr, Group, Rule
 from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.dhcp import ClientDhcp, DhcpSwitch
 from vswitchctl.model.document.hosts import Host, Route
@@ -73,7 +74,6 @@ from vswitchctl.model.document.value_types import (
     Vlan,
     Vni,
 )
-from vswitchctl.model.kernel_limits import IFNAME_MAX
 
 __all__ = [
     "IFNAME_MAX",

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vswitchctl.errors import InternalError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import place_in_list
-from vswitchctl.model.rule_places import Places, places_in
+from vswitchctl.model.state.intent import Places, places_in
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
 

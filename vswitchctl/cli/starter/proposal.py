@@ -13,8 +13,7 @@ from vswitchctl.cli.starter.hosts import SiteHosts, choose_hosts
 from vswitchctl.cli.starter.request import Request, Template
 from vswitchctl.cli.starter.uplinks import UplinkChoice, choose_uplink, obstacle
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.device_names import device_name
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX, device_name
 from vswitchctl.model.state.host_network import HostNetwork
 
 PLACEHOLDER_UPLINK: Final = UplinkChoice(

@@ -9,7 +9,7 @@ from enum import StrEnum
 from ipaddress import IPv4Address, ip_interface
 
 from vswitchctl.errors import UserError
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX
 
 NAME_RULE = (
     "use at most 63 letters, digits, underscores, dots and hyphens, and begin with a letter or a digit"

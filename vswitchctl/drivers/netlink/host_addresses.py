@@ -28,7 +28,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 )
 from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.drivers.netlink.requests import Batch, Work
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.model.state.resources import ROOT, HostPortSpec

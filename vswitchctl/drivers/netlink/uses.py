@@ -27,7 +27,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
     encode_request,
 )
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.host_device import DeviceUse
 
 ANYWHERE: Final = ("240.0.0.1", "3fff::1")

@@ -9,7 +9,7 @@ from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.memo import same
 from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
-from vswitchctl.model.rule_places import NO_PLACES, Places, places_in
+from vswitchctl.model.state.intent import NO_PLACES, Places, places_in
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
 from vswitchctl.model.topology import Group, Topology

@@ -5,8 +5,10 @@ from __future__ import annotations
 import hashlib
 import re
 from functools import lru_cache
+from typing import Final
 
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+IFNAME_MAX: Final = 15
+"""IFNAMSIZ - 1, linux/if.h: the longest device name."""
 
 
 @lru_cache(maxsize=1 << 16)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import key
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.spellings import (
     ONE_OR_MANY,
@@ -18,7 +19,6 @@ from vswitchctl.model.document.value_types import (
     RouteTarget,
     TunnelAddress,
 )
-from vswitchctl.model.kernel_limits import IFNAME_MAX
 
 
 class Route(Entity):

@@ -17,6 +17,7 @@ from pydantic import (
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.declaration import Quantity, key
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
 from vswitchctl.model.document.hosts import Route
 from vswitchctl.model.document.interfaces import Interface
@@ -39,7 +40,6 @@ from vswitchctl.model.document.value_types import (
     Vlan,
 )
 from vswitchctl.model.document.vlan_interfaces import nic_of
-from vswitchctl.model.kernel_limits import IFNAME_MAX
 
 UID_MAX = 2**32 - 2
 """The highest user id: -1 stands for none, credentials(7)."""

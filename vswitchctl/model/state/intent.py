@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, NamedTuple
@@ -17,8 +17,20 @@ from vswitchctl.model.document.placement import (
     placement,
     remote_switches,
 )
-from vswitchctl.model.rule_places import Places
 from vswitchctl.model.topology import Group, Topology, link_name, split_end
+
+Acls = Mapping[str, Sequence[Rule]]
+
+Places = Mapping[str, Sequence[int]]
+"""ACL -> the place of each of its rules, ascending. An ACL that is not in it has places without gaps."""
+
+NO_PLACES: Places = {}
+
+
+def places_in(acls: Acls, places: Places, acl: str) -> Sequence[int]:
+    """The places of an ACL's rules."""
+    return places.get(acl) or range(1, len(acls[acl]) + 1)
+
 
 if TYPE_CHECKING:  # it imports this module
     from vswitchctl.model.state.members import Member, RefusedClaim

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.placement import placement
-from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Uplink, Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown

@@ -7,7 +7,7 @@ import unicodedata
 from collections import defaultdict
 from typing import Final
 
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.checks.names import device_problem
 
 NAME_MAX: Final = 63

@@ -7,9 +7,9 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
 
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.placement import HOME
-from vswitchctl.model.kernel_limits import IFNAME_MAX
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
 from vswitchctl.topology.nearest import list_some

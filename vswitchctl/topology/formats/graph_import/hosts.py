@@ -7,7 +7,7 @@ from typing import Final
 
 import networkx as nx
 
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.naming import DeviceNames, as_name
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vswitchctl.model.kernel_limits import IFNAME_MAX
+from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.drawn_graph import COUNTED_ID
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
