@@ -1,0 +1,89 @@
+"""The product does not replace modules, and does not patch libraries."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.paths import ROOT
+
+PACKAGES = ("vswitchctl", "openflow_apps")
+IMPORT_SYSTEM = {"sys.modules", "sys.meta_path", "sys.path_hooks"}
+MUTATING_METHODS = {"append", "clear", "extend", "insert", "pop", "setdefault", "update"}
+
+PUBLIC_SETTINGS = {"os.environ"}
+"""The libraries document that a program may change these objects."""
+
+ALLOWED_PATCHES = {
+    "vswitchctl/drivers/ovsidl/poll.py": {"ovs.poller.SelectPoll"},  # select(2) fails above descriptor 1023.
+    "vswitchctl/drivers/ovsidl/rows.py": {"ovs.db.idl.Row"},  # The original is too slow for 10,000 ports.
+}
+"""A patch needs a defect or a measurement as its reason, and its library needs an upper version bound."""
+
+
+def map_library_names(tree: ast.AST) -> dict[str, str]:
+    """Map each name that is imported from a library to its full name."""
+    names = {}
+    for node in ast.walk(tree):
+        if isinstance(node, ast.ImportFrom):
+            names |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
+        elif isinstance(node, ast.Import):
+            for alias in node.names:
+                package = alias.name.partition(".")[0]
+                names[alias.asname or package] = alias.name if alias.asname else package
+    return {name: full_name for name, full_name in names.items() if not full_name.startswith(PACKAGES)}
+
+
+def resolve(node: ast.AST, names: dict[str, str]) -> str | None:
+    """Return the full name of the library's object to which an expression refers, if there is one."""
+    match node:
+        case ast.Name(name):
+            return names.get(name)
+        case ast.Attribute(parent, attribute):
+            return (parent_name := resolve(parent, names)) and f"{parent_name}.{attribute}"
+        case ast.Subscript(parent) | ast.Call(ast.Name("vars" | "cast"), [*_, parent]):
+            return resolve(parent, names)
+    return None
+
+
+def list_changed_objects(tree: ast.AST) -> Iterator[ast.AST]:
+    for node in ast.walk(tree):
+        match node:
+            case ast.Attribute() | ast.Subscript() if not isinstance(node.ctx, ast.Load):
+                yield node
+            case ast.Call(ast.Name("setattr" | "delattr"), [target, *_]):
+                yield target
+            case ast.Call(ast.Attribute(target, method)) if method in MUTATING_METHODS:
+                yield target
+
+
+def find_patches(source: str) -> set[str]:
+    tree = ast.parse(source)
+    names = map_library_names(tree)
+    used = {name for node in ast.walk(tree) if (name := resolve(node, names))}
+    changed = {name for node in list_changed_objects(tree) if (name := resolve(node, names))}
+    return (used & IMPORT_SYSTEM) | (changed - PUBLIC_SETTINGS)
+
+
+def test_no_product_module_patches_a_library() -> None:
+    paths = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
+    patches = {str(path.relative_to(ROOT)): find_patches(path.read_text()) for path in paths}
+    assert "vswitchctl/cli/main.py" in patches
+    assert {file: names for file, names in patches.items() if names} == ALLOWED_PATCHES
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import sys; sys.modules.setdefault('eventlet', None)",
+        "from sys import modules; table = modules",
+        "import ovs.db.idl; ovs.db.idl.Row = object",
+        "from ovs.db import idl as library; setattr(library.Idl, 'run', None)",
+        "from pydantic import BaseModel; BaseModel.model_config['defer_build'] = True",
+        "import ovs; vars(ovs).update(json=None)",
+    ],
+)
+def test_each_kind_of_patch_is_found(source: str) -> None:
+    assert find_patches(source)
