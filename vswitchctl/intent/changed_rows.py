@@ -24,6 +24,7 @@ from vswitchctl.intent.allocation import (
     claims,
 )
 from vswitchctl.intent.device_claims import Claims, check_claims
+from vswitchctl.intent.row_decoding import refuse_unknown_keys, sources_of
 from vswitchctl.intent.rows import (
     INTERFACES,
     NETWORKS,
@@ -34,7 +35,6 @@ from vswitchctl.intent.rows import (
     meters_of,
     place_children,
     place_rules,
-    sources_of,
     to_part,
     with_child,
     without_child,
@@ -77,6 +77,8 @@ def rebuild_rows(
     meters = allocate_meters(topology, meters_of(old_rows) if old_rows is not None else {})
     vnis = allocate_vnis(topology, _network_numbers(old_rows, "tunnel_key"), others.vnis())
     places = allocate_rules(topology, before)
+    if old_rows is not None:
+        refuse_unknown_keys(old_rows)
     rows = to_part(topology, sources, tags, home, old_rows, zones, meters, vnis, places)
     check_texts(rows)
     return rows, Stored(topology, 0, tags, sources_of(rows), zones, meters, vnis, home, places=places)

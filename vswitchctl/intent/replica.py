@@ -16,7 +16,8 @@ from vswitchctl.intent.member_claims import Claims, TakeoverClock, nic_identitie
 from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import Handed, failed, members, moves
 from vswitchctl.intent.past import Past, past_of
-from vswitchctl.intent.rows import Key, Part, keyed, to_stored
+from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.rows import Key, Part, keyed
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, TOPOLOGY, Table
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import Stored

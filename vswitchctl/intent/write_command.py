@@ -36,10 +36,8 @@ from vswitchctl.intent.operations import Operation, operations
 from vswitchctl.intent.own_rows import members
 from vswitchctl.intent.past import Past, Step, added, moved, next_number
 from vswitchctl.intent.replica import Replica
-from vswitchctl.intent.rows import (
-    Part,
-    sources_of,
-)
+from vswitchctl.intent.row_decoding import sources_of
+from vswitchctl.intent.rows import Part
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology, count_of

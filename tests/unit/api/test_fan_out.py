@@ -26,7 +26,8 @@ from vswitchctl.cli.main import run as type_command
 from vswitchctl.cluster.api_errors import Reply, unreachable_hosts
 from vswitchctl.errors import Forbidden, InternalError, NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.rows import to_part, to_stored
+from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.rows import to_part
 from vswitchctl.model.state.hosts import Question, StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.acls import AclRuleView

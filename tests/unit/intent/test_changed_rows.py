@@ -12,7 +12,8 @@ from vswitchctl.intent.allocation import allocate_rules, allocate_tags, allocate
 from vswitchctl.intent.changed_rows import edit_rows
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.history import difference, form_of, forms_of, summary
-from vswitchctl.intent.rows import Part, to_part, to_stored
+from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.rows import Part, to_part
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.topology.change_set import (

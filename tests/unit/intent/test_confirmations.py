@@ -11,7 +11,8 @@ import pytest
 from tests.support.database.clients import policy_write
 from tests.support.simulation.compiled import allocated
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.intent.rows import Part, place_rules, to_part, to_stored
+from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.rows import Part, place_rules, to_part
 from vswitchctl.intent.tables import CONFIRMATION, MEMBER
 from vswitchctl.intent.write_command import DocumentWrite, WriteCommand
 from vswitchctl.model.document.acl import Rule

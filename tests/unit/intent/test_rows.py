@@ -19,7 +19,8 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.extra_keys import keys_without_column
 from vswitchctl.intent.operations import operations
-from vswitchctl.intent.rows import UPLINKS, Part, positions, to_part, to_stored
+from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.rows import UPLINKS, Part, positions, to_part
 from vswitchctl.intent.server import DATABASE, schema_path
 from vswitchctl.intent.tables import (
     ARRIVAL,

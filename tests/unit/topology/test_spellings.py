@@ -14,7 +14,8 @@ import yaml
 from tests.support.samples.host_facts import healthy
 from vswitchctl.diagnostics.doctor import subnets
 from vswitchctl.intent.history import document_of, form_of
-from vswitchctl.intent.rows import to_part, to_stored
+from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.rows import to_part
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology

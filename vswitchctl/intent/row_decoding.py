@@ -1,0 +1,190 @@
+"""Convert the rows of the intent database to a topology. Unchanged rows keep their cached objects."""
+
+from __future__ import annotations
+
+from collections import ChainMap
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from itertools import pairwise
+from typing import Any
+
+from pydantic import ValidationError
+
+from vswitchctl.errors import InvalidTopology
+from vswitchctl.intent.extra_keys import merge_extra_keys
+from vswitchctl.intent.port_group_dhcp import unpack_group_settings
+from vswitchctl.intent.rows import ACLS, NETWORKS, RULES, Key, Part, held_attributes, meters_of, zones_of
+from vswitchctl.intent.tables import (
+    EXTRA_KEYS,
+    NETWORK,
+    TOPOLOGY,
+    Held,
+)
+from vswitchctl.memo import same
+from vswitchctl.model.document.spellings import STORED
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.topology.object_reuse import alike
+
+
+def to_stored(root: Part) -> Stored:
+    """The topology that these rows hold. Raises InvalidTopology where another client made them invalid."""
+    tags = root.work_out("tags", _tags, root.parts[NETWORKS])
+    return Stored(
+        _decode(root),
+        root.columns["generation"],
+        tags,
+        sources_of(root),
+        zones_of(root),
+        meters_of(root),
+        root.work_out("vnis", _vnis, root.parts[NETWORKS]),
+        root.columns["home"],
+        places=root.work_out("places", _places, root.parts[ACLS]),
+    )
+
+
+def _tags(networks: Mapping[Key, Part]) -> dict[str, int]:
+    ordered = sorted(networks.values(), key=lambda part: part.columns["position"])
+    return {part.columns["name"]: part.columns["tag"] for part in ordered}
+
+
+def _vnis(networks: Mapping[Key, Part]) -> dict[str, int]:
+    ordered = sorted(networks.values(), key=lambda part: part.columns["position"])
+    found = {part.columns["name"]: part.columns["tunnel_key"] for part in ordered}
+    return {name: vni for name, vni in found.items() if vni}
+
+
+def _decode(part: Part) -> Any:
+    """The model's object for these rows, cached: unchanged parts keep theirs."""
+    if part.decoded is None:
+        try:
+            part.decoded = _made(part)
+        except ValidationError as error:
+            raise InvalidTopology(tuple(_finding(part, found) for found in error.errors())) from error
+        part.former = None
+    return part.decoded
+
+
+def _made(part: Part) -> Any:
+    """Make the model's object. Raises ValidationError."""
+    table = part.table
+    value: dict[str, Any] = {
+        attribute: codec.decode(part.columns[table.column(attribute)])
+        for attribute, codec in table.columns.items()
+    }
+    if extra_keys := part.columns.get(EXTRA_KEYS):
+        try:
+            merge_extra_keys(extra_keys, value)
+        except ValueError as error:
+            details = {"type": "json_invalid", "loc": (EXTRA_KEYS,), "msg": str(error)}
+            raise InvalidTopology((_finding(part, details),)) from error
+    for attribute, columns in held_attributes(table).items():
+        below = (part.parts[held.column] for held in columns)
+        value[attribute] = part.work_out(attribute, partial(_decode_below, columns), *below)
+    if table is NETWORK:
+        unpack_group_settings(value)
+    if table is TOPOLOGY:
+        part.values = value
+    if table.model is None:
+        return value[table.bare]
+    if part.former is None:
+        return table.model.model_validate({**table.constant, **value}, context=STORED)
+    # Only what changed is made and checked again: the rest stays the same objects.
+    model, values = part.former
+    changed = {name: new for name, new in value.items() if name not in values or not alike(new, values[name])}
+    checked = table.model.model_validate({**table.constant, "name": value["name"], **changed}, context=STORED)
+    return model.model_copy(
+        update={name: _uncopied(getattr(checked, name), given) for name, given in changed.items()}
+    )
+
+
+def _uncopied(checked: Any, given: Any) -> Any:
+    """What was checked, with the given object for each list of ACL rules that the check has only copied."""
+    if not isinstance(checked, dict):
+        return checked
+    return {
+        name: given[name] if isinstance(one, tuple) and same(one, given[name]) else one
+        for name, one in checked.items()
+    }
+
+
+def _decode_below(columns: Sequence[Held], *parts: Mapping[Key, Part]) -> Any:
+    """An attribute of the model from the parts of the columns that hold it."""
+    children = [child for held in parts for child in held.values()]
+    if columns[0].form == "single":
+        return _decode(children[0]) if children else None
+    children.sort(key=lambda child: child.columns["position"])
+    if columns[0].form == "named":
+        return {child.columns["name"]: _decode(child) for child in children}
+    return tuple(_decode(child) for child in children)
+
+
+def _finding(part: Part, found: Any) -> str:
+    what = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
+    if found["type"] == "extra_forbidden":
+        return (
+            f"the database contains the key '{'.'.join(map(str, found['loc']))}' for {what}, but this "
+            "release of vswitchctl does not know the key; upgrade vswitchctl on this host, or remove the key "
+            "on a host that runs a newer release"
+        )
+    return (
+        f"the database contains an invalid value for {what}. The key {'.'.join(map(str, found['loc']))} has "
+        f"this error: {found['msg']}; apply the topology file again, or destroy the topology"
+    )
+
+
+def sources_of(root: Part) -> Mapping[str, str]:
+    """Entity path -> 'file:line' of every entity that has one."""
+    own = {"topology": root.columns["source"]} if root.columns.get("source") else {}
+    below = (
+        root.work_out(f"sources of {held.column}", _sources_below, root.parts[held.column])
+        for held in root.table.holds
+    )
+    return ChainMap(own, *below)
+
+
+def _sources_below(parts: Mapping[Key, Part]) -> dict[str, str]:
+    return dict(pair for part in parts.values() for pair in _sources(part, "", 0))
+
+
+def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
+    """Sources of a part and all below it. number: its place among its siblings."""
+    name = part.columns.get("name", "")
+    if part.columns.get("source"):
+        entity = part.table.entity.format(name=name, parent=parent, number=number)
+        yield entity, part.columns["source"]
+    for held in part.table.holds:
+        parts = part.parts[held.column]
+        if parts:  # an unchanged ACL is not walked again when another one changes
+            yield from part.work_out(f"sources of {held.column}", _sources_held, name, parts).items()
+
+
+def _sources_held(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:
+    return dict(
+        pair for number, part in enumerate(parts.values(), 1) for pair in _sources(part, parent, number)
+    )
+
+
+def _places(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]:
+    return {
+        acl.columns["name"]: acl.work_out("places", _places_held, acl.parts[RULES]) for acl in acls.values()
+    }
+
+
+def _places_held(rules: Mapping[Key, Part]) -> tuple[int, ...]:
+    """Sequence numbers of rules; () where they are not ascending, as before this column, when all were 0."""
+    ordered = sorted(rules.values(), key=lambda rule: rule.columns["position"])
+    found = (0, *(rule.columns["place"] for rule in ordered))
+    return found[1:] if all(low < high for low, high in pairwise(found)) else ()
+
+
+def refuse_unknown_keys(stored: Part) -> None:
+    """Raise InvalidTopology if the rows contain a key of a newer release, which a write would erase.
+
+    Rows that are invalid for another reason may be overwritten, because that is how users repair them.
+    """
+    try:
+        _decode(stored)
+    except InvalidTopology as error:
+        details = error.__cause__.errors() if isinstance(error.__cause__, ValidationError) else ()
+        if any(detail["type"] == "extra_forbidden" for detail in details):
+            raise
