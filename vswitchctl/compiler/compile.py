@@ -140,6 +140,9 @@ class TopologyCompiler:
         for value, result in host_results:
             cache.set(value, result)
         wiring = self.evaluate(host_wiring, stored, facts)
+        # `placement` caches only its latest result. Compile the devices before the switches, so that the
+        # result for the whole layout stays cached, and not the result for this host's part.
+        ovs = cache.get(ovs_state)
         switches = cache.get(switches_for_flows)
         meters, meter_owners = cache.get(_meters)
         self._flows = {
@@ -147,7 +150,7 @@ class TopologyCompiler:
         }
         return DesiredState(
             netlink=wiring.netlink,
-            ovs=cache.get(ovs_state),
+            ovs=ovs,
             flows={switch.name: self._flows[switch.name].compile(switch) for switch in switches},
             cookies=_chained(map(cache.get, _cookie_owners)),
             pending=cache.get(pending_ports),
