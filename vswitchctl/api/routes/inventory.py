@@ -70,10 +70,10 @@ def networks(host: HostDep, everywhere: EverywhereDep) -> tuple[NetworkView, ...
 
 @router.get("/routers", tags=["routers"])
 @access(tenants=True)
-def routers(host: HostDep, tenant: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
+def routers(host: HostDep, scope: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
     """List the routers with their networks, gateways, routes and status."""
-    if tenant:
-        return tenant.routers(everywhere=everywhere)
+    if scope:  # A parameter named `tenant` would replace the list filter of that name.
+        return scope.routers(everywhere=everywhere)
     return host.inventory.list_with_status(router_views, everywhere=everywhere)
 
 
