@@ -20,7 +20,6 @@ UNUSED = {"eventlet.support.greendns", "dns"}
             {
                 *TOPOLOGIES,
                 *UNUSED,
-                "asyncio",
                 "cryptography",
                 "httpx",
                 "os_ken",
