@@ -120,7 +120,7 @@ class AddressTerm:
 class AclRule:
     """An ACL rule, as it is compiled to flows.
 
-    place: in its ACL, see `model.rule_places`. position: the same among all rules of its set, 0 first.
+    place: in its ACL, see `intent.rule_places`. position: the same among all rules of its set, 0 first.
     families: the IP versions it can match. peers, ports: None for any. protocol: None for any.
     conjunction: a number that no other rule of the topology has; used where both lists are long.
     reject: denied, with a TCP reset or ICMP error to the sender. log: the daemon gets a copy.

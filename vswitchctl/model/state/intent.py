@@ -50,7 +50,7 @@ class Stored:
     home: the host of a topology that names none; '' where that is any.
     failed: pairs of bridges, in order, between which a tunnel carries nothing, as hosts report it.
     former: (end, bridge) of migrated guests: where they came from.
-    places: ACL -> of each of its rules the number that flows have of it, see `model.rule_places`.
+    places: ACL -> of each of its rules the number that flows have of it, see `intent.rule_places`.
     moves: migrations of guests to another host than their file says; `topology` has them already.
     members: NICs that joined by a network's name in libvirt; `topology` has their nodes already.
     refused: entity of such a node -> why its NIC has no network.
