@@ -156,7 +156,7 @@ def test_the_index_of_the_design_has_every_page_by_its_title() -> None:
 
 def test_the_layers_of_the_design_are_those_that_are_enforced() -> None:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    (layers,) = [one["layers"] for one in contracts if one["type"] == "layers"]
+    (layers,) = [one["layers"] for one in contracts if one.get("containers") == ["vswitchctl"]]
     rows = [
         line.text.split(" | ") for line in prose("docs/design/architecture.md") if line.text.count("|") == 4
     ]
