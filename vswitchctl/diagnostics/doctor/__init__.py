@@ -1,6 +1,7 @@
-"""Diagnostics of a host (`vswitchctl doctor`): what breaks or exposes its networks, and remedies. Pure.
+"""Check a host for problems that break or expose its networks (`vswitchctl doctor`).
 
-Facts in, findings out; one file for each area. `vswitchctl/diagnostics/doctor/collect.py` collects the facts.
+`collect.py` collects the facts about the host. Each area has a module that turns these facts into errors and
+warnings with remedies.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ _CORE_CHECKS = (
 
 
 def list_checks() -> list[HostCheck]:
-    """Return the checks of the engine and of all features, in the order of their results."""
+    """Return the built-in checks and the checks of all features, in reporting order."""
     feature_checks = [check for hooks in load_hooks(DoctorHooks).values() for check in hooks.checks]
     return sorted((*_CORE_CHECKS, *feature_checks), key=lambda check: check.order)
 
@@ -77,8 +78,8 @@ def _daemon(facts: HostFacts) -> tuple[FindingView, ...]:
 def _unknown(facts: HostFacts) -> tuple[FindingView, ...]:
     return tuple(
         FindingView(
-            area="daemon", check=what, level="warning", found=f"not checked: {why}",
+            area="daemon", check=check, level="warning", found=f"not checked: {reason}",
             remedy="run 'vswitchctl doctor' as root, and read the other errors and warnings",
         )
-        for what, why in sorted(facts.unknown.items())
+        for check, reason in sorted(facts.unknown.items())
     )  # fmt: skip

@@ -1,4 +1,4 @@
-"""IP addresses of this host on devices where they are unreachable."""
+"""Report the host's IP addresses that are assigned to devices which receive no packets."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _finding = partial(FindingView, area="paths", check="addresses", level="warning"
 
 
 class Idle(NamedTuple):
-    """Addresses that reach no network: of which entity's device, why, and what to do."""
+    """A device whose IP addresses are unreachable.
+
+    `entity` names the topology node that owns the device, and `found` describes the problem.
+    """
 
     entity: str
     found: str
@@ -25,22 +28,23 @@ class Idle(NamedTuple):
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Nothing where all is in place."""
-    kernel = {bridge.name for bridge in facts.switch.bridges if bridge.datapath in ("", "system")}
+    """Yield a warning for each device whose IP addresses are unreachable."""
+    kernel_bridges = {bridge.name for bridge in facts.switch.bridges if bridge.datapath in ("", "system")}
     for _, stored in sorted(facts.intent.items()):
-        local = local_part(stored.topology, facts.host, stored.home)
-        for idle in idle_addresses(local, facts.devices, kernel):
+        topology = local_part(stored.topology, facts.host, stored.home)
+        for unreachable in idle_addresses(topology, facts.devices, kernel_bridges):
             yield _finding(
-                found=idle.found, remedy=idle.remedy,
-                topology=local.name, entity=idle.entity, source=stored.source(idle.entity),
+                found=unreachable.found, remedy=unreachable.remedy,
+                topology=topology.name, entity=unreachable.entity, source=stored.source(unreachable.entity),
             )  # fmt: skip
 
 
 def idle_addresses(local: Topology, devices: Mapping[str, Device], kernel: set[str]) -> Iterator[Idle]:
-    """local: the part of a topology on this host. kernel: its bridges that are on the kernel's datapath.
+    """Yield the devices of a topology that have unreachable IP addresses.
 
-    Nothing of ours sends frames to a bridge's own device. Uplinks of the kernel's datapath pass on all that
-    they receive.
+    `local` is the part of the topology on this host, and `kernel` names the bridges that use the kernel
+    datapath. vswitchctl sends no frames to the internal device of a bridge. An uplink on the kernel datapath
+    passes every received frame to Open vSwitch and not to the host.
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:

@@ -1,7 +1,8 @@
 """Report the VMs that start unprotected when the host boots.
 
 libvirtd accepts no client until it has started all VMs with autostart (daemonRunStateInit in
-src/remote/remote_daemon.c). No order of the services therefore lets the daemon plug these VMs earlier.
+src/remote/remote_daemon.c). The daemon therefore cannot connect these VMs to their bridges earlier,
+regardless of the order in which the services start.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ def autostart_findings(
         nics = [vm for vm in vm_nics(topology, domains) if vm.domain.autostart and vm.nic.type in PLUGGABLE]
         if not nics:
             continue
-        bridges = {f"interfaces/{end}": other for link in topology.links for end, other in link.ways}
+        bridges = {f"interfaces/{end}": neighbour for link in topology.links for end, neighbour in link.ways}
         for vm in nics:
             bridge = bridges.get(vm.entity, "")
             exposure = _exposure(vm, missing_hooks)
@@ -47,7 +48,10 @@ def autostart_findings(
 
 
 def _exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, str] | None:
-    """Return what a NIC can reach before it is plugged, and the remedy. Return None if it reaches nothing."""
+    """Return what a NIC can reach before the daemon connects it to a bridge, and the remedy.
+
+    Return None if the NIC cannot reach anything.
+    """
     nic = vm.nic
     if vm.own_network is None:
         return (

@@ -1,4 +1,4 @@
-"""Check that a host which shares a NIC will be reachable after its next boot."""
+"""Check that a host which shares its NIC with a bridge will be reachable after the next boot."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 
 def boot_findings(loop: LoopHandle) -> Iterator[FindingView]:
-    """Yield a warning if the host shares a NIC and the boot service is not enabled."""
+    """Yield a warning if the host shares a NIC with a bridge and the boot service is not enabled."""
     nics = sorted(loop.snapshot().last_pass.desired.netlink.host_ports)
     if nics and lacks_boot_service():
         yield FindingView(

@@ -1,4 +1,4 @@
-"""Check TLS certificates: expiry, key, authority, and host."""
+"""Check the expiry date, private key, CA and host name of each TLS certificate."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from vswitchctl.plurals import counted
 DAY = 86400
 
 EXPIRY_WARNING_DAYS = 30
-"""Days: a monthly check finds it in time."""
+"""The warning starts this many days before a certificate expires, so that a monthly check is sufficient."""
 
 _finding = partial(FindingView, area="certificates", check="certificates")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Nothing where this host has none and needs none."""
-    wrong = False
+    """Check every TLS certificate of this host. Yield nothing if the host uses no certificates."""
+    has_faults = False
     for certificate in facts.certificates:
         for level, fault, remedy in faults(certificate, facts.kernel.now):
-            wrong = True
+            has_faults = True
             yield _finding(level=level, found=f"{certificate.path} {fault}", remedy=remedy)
-    if facts.certificates and not wrong:
+    if facts.certificates and not has_faults:
         days = min(days_left(certificate, facts.kernel.now) for certificate in facts.certificates)
         yield _finding(
             level="ok",
@@ -36,33 +36,33 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _unusable(reason: str) -> str:
-    """Return the text that follows the path of a certificate that cannot be used."""
+    """Return the error text for an unusable certificate. The caller prepends the file's path."""
     return f"is unusable: {reason}"
 
 
 def days_left(certificate: CertificateFact, now: float) -> int:
-    """Whole days; below zero where it has expired."""
+    """Return the number of whole days until a certificate expires, which is negative after expiry."""
     return int((certificate.expires - now) // DAY)
 
 
 def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str, str]]:
-    """Level, what is wrong with it, and what to do."""
+    """Yield the severity, description and remedy of each problem with a certificate."""
     command = (
         f"VSWITCHCTL_PKI_DIR={certificate.home} vswitchctl pki" if certificate.home else "vswitchctl pki"
     )
     if not certificate.host:
-        renew = "get a new certificate from the CA that issued this certificate"
+        remedy = "get a new certificate from the CA that issued this certificate"
     elif certificate.authority:
-        renew = (
+        remedy = (
             f"run: {command} issue --here"
             if certificate.unknown
             else f"to replace the CA, run: {command} rotate"
         )
     else:
-        from vswitchctl.pki.authority import address_options  # cryptography is slow to import
+        from vswitchctl.pki.authority import address_options  # The cryptography package is slow to import.
 
         issue = f"issue {certificate.host}{address_options(certificate.host, certificate.names)}"
-        renew = (
+        remedy = (
             (
                 f"run '{command} {issue}' on the host that has the CA's key. The command creates an "
                 "archive. Copy the archive to this host, and unpack it into the directory "
@@ -75,18 +75,18 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
             )
         )
     if certificate.unknown:
-        yield "error", f"cannot be read: {certificate.unknown}", renew
+        yield "error", f"cannot be read: {certificate.unknown}", remedy
         return
     days = days_left(certificate, now)
     if days < 0:
-        yield "error", f"expired {counted(-days, 'day')} ago", renew
+        yield "error", f"expired {counted(-days, 'day')} ago", remedy
     elif days < EXPIRY_WARNING_DAYS:
-        yield "warning", f"expires in {counted(days, 'day')}", renew
+        yield "warning", f"expires in {counted(days, 'day')}", remedy
     if certificate.key is False:
         yield (
             "error",
             _unusable("the certificate does not match the private key in the same directory"),
-            renew,
+            remedy,
         )
     if certificate.ca is False:
         yield (
@@ -94,7 +94,7 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
             _unusable(
                 "the certificate is not signed by the ca.crt in the same directory, so other hosts reject it"
             ),
-            renew,
+            remedy,
         )
     if certificate.host and certificate.name != certificate.host:
         yield (
@@ -103,5 +103,5 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
                 f"the certificate was issued for host '{certificate.name}', but this host is "
                 f"'{certificate.host}'"
             ),
-            renew,
+            remedy,
         )

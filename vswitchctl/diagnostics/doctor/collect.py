@@ -1,4 +1,8 @@
-"""Collect facts for `vswitchctl doctor`: in the daemon from its state, without it from the host alone."""
+"""Collect the facts about a host that `vswitchctl doctor` checks.
+
+Inside the daemon, the facts come from the daemon's drivers. Without a daemon, this module reads the host
+directly.
+"""
 
 from __future__ import annotations
 
@@ -60,14 +64,16 @@ from vswitchctl.settings import UNIX, Settings
 from vswitchctl.time_scale import scaled
 
 DATABASE_TIMEOUT = scaled(3.0)
-"""Timeout for a database."""
+"""`vswitchctl doctor` waits this many seconds for the reply of a database."""
 
 
 @dataclass(frozen=True)
 class FactSources:
-    """Where facts of the host come from. Each may raise a VswitchctlError.
+    """The functions that read the facts about a host. Each function may raise VswitchctlError.
 
-    counts: foreign flows and meters by bridge. libvirt: URI -> why it does not answer. domains: its own.
+    `counts` returns the numbers of flows and meters that other programs added to each bridge. `libvirt` maps
+    each libvirt URI to its connection error, which is empty if libvirt replies. `domains` lists the libvirt
+    domains of the host.
     """
 
     intent: Callable[[], Intent]
@@ -81,7 +87,10 @@ class FactSources:
 
 
 class Doctor:
-    """In the daemon. Thread-safe; takes turns with the loop."""
+    """Runs the checks of `vswitchctl doctor` inside the daemon.
+
+    The class is thread-safe. It pauses the reconcile loop while it reads flows and meters.
+    """
 
     def __init__(self, place: OvsPlace, store: IntentDatabase, loop: LoopHandle) -> None:
         self._place = place
@@ -94,9 +103,9 @@ class Doctor:
         if switch_stopped:
             return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
         try:
-            with loop.paused():  # This waits until the current pass ends or is reported as hanging.
+            with loop.paused():  # Wait until the current reconcile pass ends or is reported as hanging.
                 pass
-        except Unreachable:  # The loop may hang inside one of its drivers, so new drivers read the host.
+        except Unreachable:  # The reconcile loop may be stuck in a driver, so read the host with new drivers.
             host_findings = diagnose_alone(self._settings, "", has_health=True)
             return *hang_findings(loop), *compile_findings(loop), *host_findings
         host_findings = (
@@ -110,12 +119,12 @@ class Doctor:
     def _host_findings(self) -> tuple[FindingView, ...]:
         loop = self._loop
         domains = ObservedDomains() if loop.domains is None else loop.domains.read()
-        reads = FactSources(
+        sources = FactSources(
             self._store.read, loop.netlink.read, loop.ovs.read, loop.netlink.ingress_filtered,
             loop.netlink.qdiscs, self._counts,
             {uri: domains.silent.get(uri, "") for uri in self._settings.libvirts}, domains.domains,
         )  # fmt: skip
-        facts = host_facts(self._settings, reads, "", ping_hosts=False)
+        facts = host_facts(self._settings, sources, "", ping_hosts=False)
         return findings(facts, has_health=True)
 
     @property
@@ -123,7 +132,7 @@ class Doctor:
         return self._place.settings
 
     def _check_switch(self) -> Iterator[FindingView]:
-        """Run the checks with which the features examine the running switch."""
+        """Run each feature's checks of the running Open vSwitch."""
         appctl = Unixctl(self._settings.ovs_rundir)
         host = RunningHost(
             self._loop.host, self._store.read(), self._loop.snapshot().last_pass.desired, appctl
@@ -134,12 +143,12 @@ class Doctor:
                     yield from check(host)
 
     def _refused(self) -> tuple[FindingView, ...]:
-        """Flows that are missing because their switch refuses them."""
+        """Return errors for the flows that Open vSwitch refused to install."""
         findings: list[FindingView] = []
         with (
             suppress(VswitchctlError),
             self._loop.paused(),
-        ):  # a switch that does not answer is a finding already
+        ):  # Another check reports a switch that does not reply.
             for name, stored in sorted(self._store.read().items()):
                 for refused in refused_flows(self._loop, stored):
                     entity, source = refused.entities[0]
@@ -159,7 +168,11 @@ class Doctor:
             )
 
     def _foreign_flows(self, bridge: str) -> int:
-        """Tables of learned flows are read now: the loop gets no changes of them."""
+        """Count the flows that other programs added to a bridge.
+
+        The tables of learned flows are read from the switch, because the reconcile loop receives no updates
+        for these tables.
+        """
         foreign = self._loop.flows(bridge).foreign
         learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
         return sum(table_id(key) not in LEARNED_IDS for key in foreign) + sum(
@@ -173,14 +186,17 @@ def diagnose_alone(settings: Settings, daemon: str, *, has_health: bool = False)
     If no daemon replies, `daemon` contains the reason.
     """
     with ExitStack() as stack:
-        reads = _alone(settings, stack)
-        facts = host_facts(settings, reads, daemon, ping_hosts=not has_health)
-        protections = _protections_alone(settings, reads)
+        sources = _alone(settings, stack)
+        facts = host_facts(settings, sources, daemon, ping_hosts=not has_health)
+        protections = _protections_alone(settings, sources)
         return *findings(facts, has_health=has_health), *protection_findings(protections)
 
 
 def _protections_alone(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
-    """Read the protections of this host without a daemon. The other checks report what cannot be read."""
+    """Read the state of the filters and services that protect the host from its endpoints.
+
+    This function works without a daemon. It ignores read errors, because other checks report them.
+    """
     bridges: dict[str, Owner] = {}
     with suppress(VswitchctlError, OSError):
         intent = reads.intent()
@@ -194,7 +210,7 @@ def _protections_alone(settings: Settings, reads: FactSources) -> tuple[Protecti
 
 
 def _alone(settings: Settings, stack: ExitStack) -> FactSources:
-    """Drivers of its own, each made when it is first asked."""
+    """Return fact sources that work without the daemon and create their drivers on demand."""
 
     def intent() -> Intent:
         store = IntentDatabase(
@@ -227,7 +243,7 @@ def _alone(settings: Settings, stack: ExitStack) -> FactSources:
 
 @contextmanager
 def _noting(unknown: dict[str, str], what: str) -> Iterator[None]:
-    """Note what cannot be read: that is a finding, too."""
+    """Catch a read error and store it in `unknown`, so that the check is reported as skipped."""
     try:
         yield
     except (VswitchctlError, OSError) as error:
@@ -235,7 +251,7 @@ def _noting(unknown: dict[str, str], what: str) -> Iterator[None]:
 
 
 def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_hosts: bool = True) -> HostFacts:
-    """Return everything that can be read now. With `ping_hosts`, also ping the other ends of the tunnels."""
+    """Collect all readable facts about the host. With `ping_hosts`, also ping the tunnel peers."""
     unknown: dict[str, str] = {}
     switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
     with Identity(settings.pki_dir).shown():
@@ -243,7 +259,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
     intent: Intent = {}
     mtus: dict[Device, int] = {}
     devices: Mapping[str, HostDevice] = {}
-    answers: dict[str, Echo] = {}
+    ping_results: dict[str, Echo] = {}
     queued: Mapping[str, bool] = {}
     bonds: Mapping[Owner, BondState] = {}
     foreign, files, certificates = ForeignFacts(), list[FileFact](), list[CertificateFact]()
@@ -254,7 +270,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
         observed = reads.netlink()
         devices, mtus = observed.addressed, _mtus(observed, intent)
     with _noting(unknown, "ways to other hosts"):
-        answers |= echoes(_ping_sizes(intent, settings.host)) if ping_hosts else {}
+        ping_results |= echoes(_ping_sizes(intent, settings.host)) if ping_hosts else {}
     if not switch.unknown:
         with _noting(unknown, "foreign objects"):
             foreign = _foreign(reads, switch)
@@ -262,26 +278,32 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
             queued = _queued(reads)
         with _noting(unknown, "bonds"):
             ovs = reads.ovs()
-            there = ovs.owned.ports
-            bonds = {there[key].owner: bond for key, bond in ovs.bonds.items() if key in there}
+            managed_ports = ovs.owned.ports
+            bonds = {
+                managed_ports[key].owner: bond for key, bond in ovs.bonds.items() if key in managed_ports
+            }
     with _noting(unknown, "permissions"):
         files += _files(settings)
     with _noting(unknown, "certificates"):
-        from vswitchctl.pki.authority import certificate_facts  # cryptography is slow to import
+        from vswitchctl.pki.authority import certificate_facts  # The cryptography package is slow to import.
 
         certificates += certificate_facts(settings)
-    services = {owner: why for text, why in service_problems().items() if (owner := parse_owner(text))}
+    services = {
+        owner: problem
+        for owner_text, problem in service_problems().items()
+        if (owner := parse_owner(owner_text))
+    }
     restarts = (*RestartLog(settings.run_dir).read(), *RestartLog(DIRECTORY).read())
     return HostFacts(
         daemon, switch, database, tuple(files), kernel_facts(), intent, mtus, foreign, reads.libvirt, unknown,
-        tuple(certificates), settings.host, answers, _nics(reads.domains), devices, queued,
+        tuple(certificates), settings.host, ping_results, _nics(reads.domains), devices, queued,
         restart_problems(restarts, time.time()), unsupervised(settings),
         absent_addresses(settings), bonds, services,
     )  # fmt: skip
 
 
 def _ping_sizes(intent: Intent, host: str) -> dict[str, int]:
-    """Return the largest packet size that a feature requests for each address."""
+    """Return the addresses to ping, each with the largest packet size that any feature requests."""
     sizes: dict[str, int] = {}
     for hooks in load_hooks(DoctorHooks).values():
         for address, size in hooks.ping_sizes(intent, host).items():
@@ -290,16 +312,16 @@ def _ping_sizes(intent: Intent, host: str) -> dict[str, int]:
 
 
 def database_facts(settings: Settings) -> DatabaseFacts:
-    """Of the intent database as it is served, beside the schema that this version has."""
+    """Return the status of the intent database and the schema version that vswitchctl expects."""
     remote = settings.intent_remote
-    wanted = json.loads(schema_path().read_text(encoding="utf-8"))["version"]
+    expected_version = json.loads(schema_path().read_text(encoding="utf-8"))["version"]
     try:
         cluster = Cluster(settings, DATABASE_TIMEOUT).status()
     except (VswitchctlError, OSError) as error:
         message = error.message if isinstance(error, VswitchctlError) else str(error)
         remedy = error.remedy if isinstance(error, VswitchctlError) else ""
-        return DatabaseFacts(remote, message, wanted=wanted, remedy=remedy)
-    return DatabaseFacts(remote, served=cluster.schema_version, wanted=wanted, cluster=cluster)
+        return DatabaseFacts(remote, message, wanted=expected_version, remedy=remedy)
+    return DatabaseFacts(remote, served=cluster.schema_version, wanted=expected_version, cluster=cluster)
 
 
 def _mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
@@ -330,11 +352,11 @@ def _foreign(reads: FactSources, switch: SwitchFacts) -> ForeignFacts:
 
 
 def _queued(reads: FactSources) -> dict[str, bool]:
-    """Ports with queues -> whether their devices have them, too."""
-    there = reads.ovs().owned.ports.items()
-    ports = {key.name: spec.devices(key.name) for key, spec in there if spec.queues is not None}
-    kinds = reads.qdiscs() if ports else {}
-    return {name: all(kinds.get(device) == "htb" for device in ports[name]) for name in ports}
+    """Return, for each port with QoS queues, whether all of its devices have an HTB qdisc."""
+    managed_ports = reads.ovs().owned.ports.items()
+    ports = {key.name: spec.devices(key.name) for key, spec in managed_ports if spec.queues is not None}
+    qdiscs = reads.qdiscs() if ports else {}
+    return {name: all(qdiscs.get(device) == "htb" for device in ports[name]) for name in ports}
 
 
 def _files(settings: Settings) -> Iterator[FileFact]:

@@ -1,4 +1,4 @@
-"""Check the intent database: whether it answers and takes writes, its schema version, and its size."""
+"""Check the availability, schema version and file size of the intent database."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
 LARGE_DATABASE_BYTES = 512 * 2**20
-"""Bytes of a database file. 10,000 endpoints take 3 MiB; ovsdb-server(1) drops old transactions by itself."""
+"""A database file that is larger than this number of bytes causes a warning.
+
+10,000 endpoints need only 3 MiB, and ovsdb-server(1) discards old transactions automatically.
+"""
 
 _finding = partial(FindingView, area="database")
 
@@ -24,10 +27,10 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             remedy=database.remedy or "start the intent database: sudo vswitchctl up",
         )  # fmt: skip
     else:
-        wrong = () if database.cluster is None else tuple(faults(database.cluster))
-        for fault in wrong:
+        cluster_faults = () if database.cluster is None else tuple(faults(database.cluster))
+        for fault in cluster_faults:
             yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
-        if not any(fault.level == "error" for fault in wrong):
+        if not any(fault.level == "error" for fault in cluster_faults):
             yield _schema(database)
     for file in facts.files:
         if file.kind == "database" and file.size > LARGE_DATABASE_BYTES:
@@ -54,9 +57,9 @@ def _schema(database: DatabaseFacts) -> FindingView:
         )
     else:
         remedy = "upgrade the running database: sudo vswitchctl db upgrade"
-    major = served.partition(".")[0] != wanted.partition(".")[0]
+    major_version_differs = served.partition(".")[0] != wanted.partition(".")[0]
     return _finding(
-        check=check, level="error" if major else "warning",
+        check=check, level="error" if major_version_differs else "warning",
         found=f"the database has schema {served}, but this version of vswitchctl uses schema {wanted}",
         remedy=remedy,
     )  # fmt: skip

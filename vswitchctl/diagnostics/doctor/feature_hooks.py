@@ -15,9 +15,10 @@ from vswitchctl.model.views.doctor import FindingView
 
 
 class HostCheck(NamedTuple):
-    """A pure check of the facts about a host. Checks with a lower `order` are reported first.
+    """A check that evaluates the collected facts about a host and performs no I/O.
 
-    If `is_covered_by_health` is set, the check runs only if the daemon's health monitor is not available.
+    Checks with a lower `order` are reported first. If `is_covered_by_health` is set, the check runs only if
+    the daemon's health monitor is not available.
     """
 
     run: Callable[[HostFacts], Iterable[FindingView]]
@@ -42,7 +43,7 @@ class DoctorHooks(Hooks):
 
     checks: tuple[HostCheck, ...] = ()
     switch_checks: tuple[Callable[[RunningHost], Iterable[FindingView]], ...] = ()
-    """These checks read the running switch, and run only in the daemon. They may raise Unreachable."""
+    """`switch_checks` query the running switch, run only in the daemon, and may raise Unreachable."""
     ping_sizes: Callable[[Intent, str], Mapping[str, int]] = lambda _intent, _host: {}
     """Return the packet size for each address that a host should ping. `HostFacts.echoes` has the results."""
     protected_bridges: Callable[[Intent, str], Mapping[str, Owner]] = lambda _intent, _host: {}

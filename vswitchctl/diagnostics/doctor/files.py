@@ -1,4 +1,7 @@
-"""Check permissions of directories, sockets and databases: write access controls this host's networks."""
+"""Check the permissions of the daemon's directories, sockets and databases.
+
+A user with write access to these files controls the networks of this host.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from vswitchctl.model.state.host_facts import FileFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
 WRITERS, READERS = 0o022, 0o044
-"""Bits of a mode: group and others."""
+"""These masks select the write bits and the read bits for 'group' and 'others' in a file mode."""
 
 _WANTED = {"directory": 0o700, "socket": 0o600, "database": 0o600}
 
@@ -17,12 +20,14 @@ _finding = partial(FindingView, area="files")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    present = [file for file in facts.files if file.mode is not None]
-    wrong = [finding for file in present if (finding := _file(file)) is not None]
-    yield from wrong
-    if not wrong:
+    existing_files = [file for file in facts.files if file.mode is not None]
+    problems = [finding for file in existing_files if (finding := _file(file)) is not None]
+    yield from problems
+    if not problems:
         yield _finding(
-            check="permissions", level="ok", found=f"{len(present)} files and sockets are restricted to root"
+            check="permissions",
+            level="ok",
+            found=f"{len(existing_files)} files and sockets are restricted to root",
         )
 
 
@@ -33,7 +38,8 @@ def _file(file: FileFact) -> FindingView | None:
             check="permissions", level="error", found=f"{file.path} belongs to user {file.uid}",
             remedy=f"change the owner: chown root {file.path}",
         )  # fmt: skip
-    # One connects to a socket by the right to write it (unix(7)); what is in a directory has its own mode.
+    # Only databases must be unreadable. Connecting to a socket requires write permission (unix(7)), and the
+    # files in a directory have their own modes.
     level = "error" if mode & WRITERS else "warning" if file.kind == "database" and mode & READERS else None
     if level is None:
         return None

@@ -1,4 +1,7 @@
-"""Report foreign ports, QoS, mirrors, flows, meters and tc filters. vswitchctl never changes them."""
+"""Report the ports, QoS records, mirrors, flows, meters and tc filters of other programs.
+
+vswitchctl never changes these objects.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,9 @@ _finding = partial(FindingView, area="foreign", level="warning")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    texts = [*_objects(facts), *_mirrors(facts), *_counted(facts), *_tc(facts)]
-    yield from texts
-    if not texts and "foreign objects" not in facts.unknown:
+    problems = [*_objects(facts), *_mirrors(facts), *_counted(facts), *_tc(facts)]
+    yield from problems
+    if not problems and "foreign objects" not in facts.unknown:
         yield FindingView(
             area="foreign",
             check="objects",
@@ -62,10 +65,11 @@ def _mirrors(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
-    """Describe what a mirror does, and return whether it breaks a topology or the isolation of tenants.
+    """Describe what a mirror does, and return whether it breaks a topology or tenant isolation.
 
-    The source is the table Mirror in ovs-vswitchd.conf.db(5). An output port is reserved for the mirror. An
-    output VLAN reaches every port that trunks it, and our ports trunk all VLANs, because they have no tag.
+    The table Mirror in ovs-vswitchd.conf.db(5) documents the behaviour. An output port is reserved for the
+    mirror. An output VLAN reaches every port that trunks the VLAN. The ports of vswitchctl have no tag, so
+    they trunk all VLANs.
     """
     label = f"'{mirror.name}'" if mirror.name else mirror.uuid
     name = f"{label} on bridge {mirror.bridge}"

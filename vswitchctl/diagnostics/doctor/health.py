@@ -1,4 +1,4 @@
-"""Present the health of the network's parts as results of `doctor`."""
+"""Convert the reports of the health monitor into results of `vswitchctl doctor`."""
 
 from __future__ import annotations
 
@@ -23,11 +23,14 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "vm-interface": ("libvirt", "interfaces of VMs"),
     "vm-name": ("libvirt", "names of VMs"),
 }
-"""The area and the name of the check for each kind. Doctor has more detailed checks for the other kinds."""
+"""`CHECKS` maps a kind of component to the area and check name under which `doctor` reports its health.
+
+The remaining kinds are omitted, because `doctor` has more detailed checks for them.
+"""
 
 
 def findings(views: Iterable[HealthView]) -> Iterator[FindingView]:
-    """Return one result for each fault, and one for each kind of part that has no fault."""
+    """Yield a result for each fault, and an 'ok' result for each component kind without faults."""
     views_by_kind: dict[PartKind, list[HealthView]] = defaultdict(list)
     for view in views:
         views_by_kind[view.kind].append(view)

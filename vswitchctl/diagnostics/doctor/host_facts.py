@@ -1,4 +1,4 @@
-"""Facts of the kernel and the file system, for `vswitchctl doctor`. Nothing is changed."""
+"""Read facts about the kernel and the file system for `vswitchctl doctor`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MODULES = {
     "veth": "CONFIG_VETH", "bridge": "CONFIG_BRIDGE", "tun": "CONFIG_TUN",
     "nf_conntrack": "CONFIG_NF_CONNTRACK", "openvswitch": "CONFIG_OPENVSWITCH",
 }  # fmt: skip
-"""Modules that are looked for, and the option of a kernel that has them built in."""
+"""`MODULES` maps each checked kernel module to the option that builds the module into the kernel."""
 
 SYSCTLS = (
     "net.ipv4.conf.all.rp_filter",
@@ -36,17 +36,17 @@ SYSCTLS = (
 )
 
 _SIOCGIFMTU = 0x8921
-"""linux/sockios.h."""
+"""This ioctl request reads the MTU of a device. It is defined in linux/sockios.h."""
 
 _TIME_ERROR = 5
-"""What adjtimex(2) answers where nothing synchronises the clock."""
+"""adjtimex(2) returns this value if the clock is not synchronised."""
 
 _TIMEX_SIZE = 208
-"""sizeof(struct timex), linux/timex.h; with modes = 0 nothing is set."""
+"""This value is sizeof(struct timex) from linux/timex.h. A zeroed struct makes adjtimex(2) read-only."""
 
 
 def kernel_facts() -> KernelFacts:
-    """Raises OSError where /proc cannot be read."""
+    """Read the kernel's modules, clock and settings. Raise OSError if /proc cannot be read."""
     loaded = frozenset(name for name in MODULES if Path("/sys/module", name).is_dir())
     return KernelFacts(
         loaded=loaded,
@@ -62,7 +62,10 @@ def kernel_facts() -> KernelFacts:
 
 
 def _loadable() -> Iterator[str]:
-    """Modules in this kernel's directory: `NAME.ko...` in modules.dep and modules.builtin (depmod(8))."""
+    """Yield the names from `MODULES` that are installed for the running kernel.
+
+    An installed module appears as `NAME.ko...` in modules.dep or modules.builtin (depmod(8)).
+    """
     directory = Path("/lib/modules", os.uname().release)
     for file in ("modules.dep", "modules.builtin"):
         with contextlib.suppress(OSError):
@@ -82,7 +85,10 @@ def _capabilities() -> int:
 
 
 def _synchronised() -> bool | None:
-    """systemd-timesyncd's mark, else what the kernel says; None where it says nothing."""
+    """Return whether the clock is synchronised, or None if the state is unknown.
+
+    The marker file of systemd-timesyncd is checked first, and the kernel is queried if the file is missing.
+    """
     if Path("/run/systemd/timesync/synchronized").exists():
         return True
     state = ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.create_string_buffer(_TIMEX_SIZE))
@@ -97,13 +103,16 @@ def _sysctl(name: str) -> str | None:
 
 
 def _connections() -> tuple[int, int] | None:
-    """Kernel conntrack: entries of this network namespace, and the limit of the table."""
+    """Return the number of conntrack entries in this network namespace, and the kernel's limit."""
     used, maximum = (_sysctl(f"net.netfilter.nf_conntrack_{name}") for name in ("count", "max"))
     return None if used is None or maximum is None else (int(used), int(maximum))
 
 
 def file_fact(path: Path, kind: Literal["directory", "socket", "database"]) -> FileFact:
-    """Without a mode where it is not there. Raises OSError where one may not look."""
+    """Return the mode, owner and size of a file. The mode is None if the file does not exist.
+
+    Raise OSError if access is denied.
+    """
     try:
         status = path.stat()
     except FileNotFoundError:
@@ -112,39 +121,43 @@ def file_fact(path: Path, kind: Literal["directory", "socket", "database"]) -> F
 
 
 def device_mtus(names: Collection[str]) -> dict[str, int]:
-    """MTUs of devices in this network namespace, of those of them that are there: netdevice(7)."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
-        return dict(_mtus(asking, names))
+    """Return the MTU of each named device that exists in this network namespace (netdevice(7))."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as ioctl_socket:
+        return dict(_mtus(ioctl_socket, names))
 
 
 def _mtus(asking: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
     for name in names:
         request = struct.pack("16sI12x", name.encode()[:15], 0)
-        with contextlib.suppress(OSError):  # it is not there, which its own entity says
+        with contextlib.suppress(OSError):  # The topology's status already reports a missing device.
             yield name, struct.unpack_from("16xI", fcntl.ioctl(asking, _SIOCGIFMTU, request))[0]
 
 
 def absent_addresses(settings: Settings) -> dict[str, str]:
-    """Settings that name addresses to listen at -> those that this host does not have, as before DHCP."""
-    named = {"api_listen": settings.api_addresses, "peer_listen": settings.peer_listen.split()}
+    """Return the configured listen addresses that this host does not have, by setting name.
+
+    For example, an address is missing until the host has received its DHCP lease.
+    """
+    listen_settings = {"api_listen": settings.api_addresses, "peer_listen": settings.peer_listen.split()}
     absent = {
-        setting: ", ".join(filter(_is_absent, map(_address, texts))) for setting, texts in named.items()
+        setting: ", ".join(filter(_is_absent, map(_address, texts)))
+        for setting, texts in listen_settings.items()
     }
     return {setting: addresses for setting, addresses in absent.items() if addresses}
 
 
 def _address(text: str) -> str:
-    """The address in 'ADDRESS', 'ADDRESS:PORT' or '[ADDRESS]:PORT'."""
+    """Extract the IP address from 'ADDRESS', 'ADDRESS:PORT' or '[ADDRESS]:PORT'."""
     for address in (text, text.rpartition(":")[0]):
         with contextlib.suppress(ValueError):
             return str(ip_address(address.removeprefix("[").removesuffix("]")))
-    return ""  # the daemon refuses it
+    return ""  # The daemon itself rejects an invalid listen address.
 
 
 def _is_absent(address: str) -> bool:
     try:
-        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as asking:
-            asking.bind((address, 0))
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as test_socket:
+            test_socket.bind((address, 0))
     except OSError as error:
         return error.errno == errno.EADDRNOTAVAIL
     return False

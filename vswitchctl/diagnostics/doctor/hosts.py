@@ -1,4 +1,4 @@
-"""Faults that only show where hosts are compared: two databases (split brain), and clock skew. Pure."""
+"""Compare the hosts to detect separate databases (split brain) and clock skew."""
 
 from __future__ import annotations
 
@@ -12,14 +12,23 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.inventory import HostView
 
 CLOCK_SECONDS: Final = 5.0
-"""Clocks that are synchronised differ by milliseconds; answers take their time on a busy host."""
+"""Clocks may differ by this many seconds before `doctor` warns.
+
+Synchronised clocks differ only by milliseconds, but a busy host can be slow to reply.
+"""
 
 ID_DIGITS: Final = 4
-"""Of a cluster's UUID, as ovsdb-server's log and `vswitchctl db status` have members'."""
+"""Messages shorten a cluster's UUID to this many digits.
+
+The log of ovsdb-server and `vswitchctl db status` shorten member IDs to the same length.
+"""
 
 
 def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
-    """asked, answered: this host's clock before and after the others reported theirs."""
+    """Report hosts that use separate databases or whose clocks differ.
+
+    `asked` and `answered` are the local times before and after the other hosts reported their clocks.
+    """
     views = tuple(hosts)
     text = split_text({view.name: (view.database, view.address) for view in views})
     if text:
@@ -34,11 +43,17 @@ SPLIT_REMEDY: Final = (
     "cluster. Then run this command on each member of the other cluster: vswitchctl db join --replace "
     "ADDRESS MEMBER"
 )
-"""Applied there first, all is in the database that hosts come to, so no network of theirs is removed."""
+"""The split-brain remedy applies the topology files before any host joins the remaining cluster.
+
+That cluster then has all topologies, so the joining hosts do not delete any of their networks.
+"""
 
 
 def split_text(followed: Mapping[str, tuple[str, str]]) -> str:
-    """That hosts follow different databases, and which; '' where they do not. followed: see `followers`."""
+    """Describe which hosts use which database cluster, or return '' if there is only one cluster.
+
+    `followed` maps each host name to its `HostView.database` and `HostView.address`.
+    """
     clusters = followers(followed)
     if len(clusters) < 2:
         return ""
@@ -50,17 +65,18 @@ def split_text(followed: Mapping[str, tuple[str, str]]) -> str:
 
 
 def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
-    """Problems that other hosts report of their servers and their members of the database."""
+    """Yield the problems that other hosts report about their servers and database membership."""
     for host in hosts:
         for problem in host.problems if host.name != here else ():
             yield f"host {host.name}: {problem}; for a remedy, run 'vswitchctl doctor' on that host"
 
 
 def followers(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
-    """UUID of a cluster -> the hosts that follow it.
+    """Return the hosts that use each database cluster, by cluster UUID.
 
-    followed: host -> `HostView.database` and `HostView.address`. A host without a member names a server,
-    which is on the host with that address. Those of which it is not known are left out.
+    `followed` maps each host name to its `HostView.database` and `HostView.address`. A host that is not a
+    cluster member reports a server address instead of a UUID. Such a host is assigned to the cluster of the
+    member with that address. Hosts whose cluster is unknown are omitted.
     """
     clusters = {_ip(address): name for name, address in followed.values() if name and ":" not in name}
     hosts_by_database = defaultdict(list)
@@ -75,30 +91,35 @@ def followers(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, .
 
 
 def _ip(address: str) -> str:
-    """Of '192.0.2.1:6644' or '[2001:db8::1]:6644'."""
+    """Extract the IP address from a string such as '192.0.2.1:6644' or '[2001:db8::1]:6644'."""
     return address.rpartition(":")[0].strip("[]")
 
 
 def _clocks(views: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
-    """Clock skew: the difference that the time between question and answer does not explain."""
+    """Yield a warning for each host whose clock differs from the median of all clocks.
+
+    A difference that the delay between request and reply can explain is ignored.
+    """
     offsets = {
         view.name: view.time - min(max(view.time, asked), answered) for view in views if view.time is not None
     }
     if not offsets:
         return
-    usual = median_low(offsets.values())
-    right = [host for host, offset in offsets.items() if abs(offset - usual) <= CLOCK_SECONDS]
+    median_offset = median_low(offsets.values())
+    accurate_hosts = [
+        host for host, offset in offsets.items() if abs(offset - median_offset) <= CLOCK_SECONDS
+    ]
     for host, offset in offsets.items():
-        if host not in right:
-            off, others = offset - usual, ", ".join(right)
+        if host not in accurate_hosts:
+            skew, peers = offset - median_offset, ", ".join(accurate_hosts)
             yield FindingView(
                 area="kernel",
                 check="clock",
                 level="warning",
                 found=(
-                    f"the clock of host {host} is {abs(off):.0f} seconds ahead of the clock of {others}"
-                    if off > 0
-                    else f"the clock of host {host} is {abs(off):.0f} seconds behind the clock of {others}"
+                    f"the clock of host {host} is {abs(skew):.0f} seconds ahead of the clock of {peers}"
+                    if skew > 0
+                    else f"the clock of host {host} is {abs(skew):.0f} seconds behind the clock of {peers}"
                 ),
                 remedy=(
                     f"synchronise the clock of host {host} with chrony or 'timedatectl set-ntp true', "

@@ -12,12 +12,15 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.doctor import FindingView
 
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
-"""Those that the daemon's unit file keeps, with their bits of linux/capability.h."""
+"""The daemon's systemd unit grants these capabilities. The bit numbers are from linux/capability.h."""
 
 BRIDGE_FILTERS = ("net.bridge.bridge-nf-call-iptables", "net.bridge.bridge-nf-call-ip6tables")
 RP_FILTER = "net.ipv4.conf.all.rp_filter"
 STRICT = "1"
-"""Strict rp_filter, RFC 3704 section 2.2: drops packets that come in by another path than replies take."""
+"""This value of rp_filter selects strict reverse path filtering (RFC 3704 section 2.2).
+
+The kernel then drops a packet if the route back to its source uses another device.
+"""
 
 _finding = partial(FindingView, area="kernel")
 
@@ -40,7 +43,11 @@ def _kinds(intent: Intent) -> set[str]:
 
 
 def _has_linux_bridges(facts: HostFacts) -> bool:
-    """Whether there are declared ones, or guests on the userspace datapath: see `checksum_detour.py`."""
+    """Check whether the topologies need Linux bridges.
+
+    A topology can declare a Linux bridge. VMs on the userspace datapath also use Linux bridges (see
+    `checksum_detour.py`).
+    """
     kinds = _kinds(facts.intent)
     userspace = any(
         bridge.owner is not None and bridge.datapath == "netdev" for bridge in facts.switch.bridges
@@ -49,7 +56,7 @@ def _has_linux_bridges(facts: HostFacts) -> bool:
 
 
 def _needed(facts: HostFacts) -> set[str]:
-    needed = {"veth", "tun"}  # ovs-vswitchd makes the userspace datapath's bridges of TUN/TAP devices
+    needed = {"veth", "tun"}  # ovs-vswitchd creates a TUN/TAP device for each userspace bridge.
     if _has_linux_bridges(facts):
         needed.add("bridge")
     if any(bridge.owner is not None and bridge.datapath == "system" for bridge in facts.switch.bridges):
@@ -122,10 +129,10 @@ def _clock(kernel: KernelFacts) -> FindingView:
 
 def _settings(facts: HostFacts) -> Iterator[FindingView]:
     kernel = facts.kernel
-    wrong = []
+    warnings = []
     filters = [name for name in BRIDGE_FILTERS if kernel.sysctls.get(name) == "1"]
     if filters and _has_linux_bridges(facts):
-        wrong.append(
+        warnings.append(
             _finding(
                 check="sysctls",
                 level="warning",
@@ -140,7 +147,7 @@ def _settings(facts: HostFacts) -> Iterator[FindingView]:
             )
         )
     if kernel.sysctls.get(RP_FILTER) == STRICT and "tun" in _kinds(facts.intent):
-        wrong.append(
+        warnings.append(
             _finding(
                 check="sysctls",
                 level="warning",
@@ -152,6 +159,6 @@ def _settings(facts: HostFacts) -> Iterator[FindingView]:
                 remedy=f"use loose reverse path filtering: sysctl -w {RP_FILTER}=2",
             )
         )
-    yield from wrong or [
+    yield from warnings or [
         _finding(check="sysctls", level="ok", found="no sysctl setting interferes with the networks")
     ]

@@ -1,4 +1,4 @@
-"""libvirt: needed only where topologies have virtual machines."""
+"""Check that libvirt replies. An unreachable libvirt is an error only if a topology uses VMs."""
 
 from __future__ import annotations
 

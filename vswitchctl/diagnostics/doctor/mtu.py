@@ -1,4 +1,4 @@
-"""Check MTUs: whether every device on the paths of a network carries what its interfaces may send."""
+"""Check that every device has a large enough MTU for the networks that it carries."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _finding = partial(FindingView, area="paths")
 
 @dataclass(frozen=True, slots=True)
 class RequiredMtu:
-    """A device that has to carry so many octets. entity: what it belongs to."""
+    """The minimum MTU of a device, in bytes. `entity` names the link or node that owns the device."""
 
     device: Device
     mtu: int
@@ -33,27 +33,27 @@ class RequiredMtu:
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     if "devices" in facts.unknown:
         return
-    looked = 0
-    fine = True
+    checked_count = 0
+    all_ok = True
     for _, stored in sorted(facts.intent.items()):
-        wide = [*_wide_interfaces(stored), *_wide_guests(stored, facts.nics)]
-        needs = [need for need in required_mtus(stored.topology) if need.device in facts.mtus]
-        small = [need for need in needs if facts.mtus[need.device] < need.mtu]
-        looked += len(needs)
-        fine = fine and not small and not wide
-        yield from wide
-        for need in small:
+        oversized = [*_wide_interfaces(stored), *_wide_guests(stored, facts.nics)]
+        requirements = [need for need in required_mtus(stored.topology) if need.device in facts.mtus]
+        unmet = [need for need in requirements if facts.mtus[need.device] < need.mtu]
+        checked_count += len(requirements)
+        all_ok = all_ok and not unmet and not oversized
+        yield from oversized
+        for need in unmet:
             yield _too_small(stored, need, facts.mtus[need.device])
-    if fine:
+    if all_ok:
         yield _finding(
             check="MTU",
             level="ok",
-            found=f"every device has a large enough MTU for its network (devices checked: {looked})",
+            found=f"every device has a large enough MTU for its network (devices checked: {checked_count})",
         )
 
 
 def required_mtus(topology: Topology) -> Iterator[RequiredMtu]:
-    """Every device on the paths of each network, and what it has to carry."""
+    """Yield the required MTU of every device that carries a network of the topology."""
     networks = networks_of_links(topology)
     wiring = compile_wiring(topology, Facts()).netlink
     for veth in wiring.veths.values():
@@ -73,7 +73,7 @@ def required_mtus(topology: Topology) -> Iterator[RequiredMtu]:
 
 
 def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
-    """Link -> networks with frames that cross it."""
+    """Return the networks that each link carries, by link name."""
     networks: dict[str, set[str]] = defaultdict(set)
     links = wires(topology)
     for network in topology.networks:
@@ -89,14 +89,14 @@ def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
 def _too_small(stored: Stored, need: RequiredMtu, mtu: int) -> FindingView:
     namespace, device = need.device
     location = f"{device} in namespace {namespace}" if namespace else device
-    enter = f"ip -n {namespace}" if namespace else "ip"
+    ip_command = f"ip -n {namespace}" if namespace else "ip"
     noun = "network" if len(need.networks) == 1 else "each of the networks"
     consumer = f"{noun} {', '.join(need.networks)}" if need.networks else "the device"
     return _finding(
         check="MTU",
         level="error",
         found=f"device {location} has an MTU of {mtu} bytes, but {consumer} needs {need.mtu} bytes",
-        remedy=f"run '{enter} link set {device} mtu {need.mtu}', or give the network a smaller 'mtu'",
+        remedy=f"run '{ip_command} link set {device} mtu {need.mtu}', or give the network a smaller 'mtu'",
         topology=stored.topology.name,
         entity=need.entity,
         source=stored.sources.get(need.entity),
@@ -124,9 +124,9 @@ def _wide_interfaces(stored: Stored) -> Iterator[FindingView]:
 
 
 def _wide_guests(stored: Stored, nics: Mapping[VifKey, int]) -> Iterator[FindingView]:
-    for entity, too_long, remedy in long_packets(stored.topology, lambda key: nics.get(key, 0)):
+    for entity, problem, remedy in long_packets(stored.topology, lambda key: nics.get(key, 0)):
         end = entity.removeprefix("interfaces/")
         yield _finding(
-            check="MTU", level="warning", found=f"{end}: {too_long}", remedy=remedy,
+            check="MTU", level="warning", found=f"{end}: {problem}", remedy=remedy,
             topology=stored.topology.name, entity=entity, source=stored.sources.get(entity),
         )  # fmt: skip

@@ -11,7 +11,10 @@ from vswitchctl.settings import PREFIX
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Nothing where all is well: whether a server answers is a check of its own area."""
+    """Report servers that keep exiting, a stopped supervisor and missing listen addresses.
+
+    Other checks test whether each server replies.
+    """
     for name, (problem, log) in sorted(facts.restarts.items()):
         yield FindingView(
             area="daemon", check=name, level="error", found=problem,

@@ -12,7 +12,10 @@ _finding = partial(FindingView, area="paths", check="host protection")
 
 
 def findings(protections: Sequence[ProtectionView]) -> Iterator[FindingView]:
-    """Yield an error for each missing protection, and a warning for each gap that the user can close."""
+    """Yield an error for each device or service that does not protect the host from endpoints.
+
+    Yield a warning if the protection is only assumed and the user can apply a remedy.
+    """
     for view in protections:
         if view.remedy:
             yield _finding(

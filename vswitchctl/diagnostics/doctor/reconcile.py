@@ -1,4 +1,4 @@
-"""Checks of the reconcile loops: topologies that do not compile, and passes that hang."""
+"""Report topologies that do not compile and reconcile loops that hang."""
 
 from __future__ import annotations
 

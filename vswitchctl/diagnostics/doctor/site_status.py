@@ -1,4 +1,4 @@
-"""Combine the health, the sync status and the errors of `doctor` into the status of a site."""
+"""Combine health reports, sync status and `doctor` errors into one status for all hosts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from vswitchctl.model.views.status import ProblemView, StatusView
 SEVERITIES: Final = ("down", "degraded", "unknown")
 
 SWITCH_CHECKS: Final = frozenset({"ovs-vswitchd", "Open vSwitch database"})
-"""These checks of doctor repeat the health of the kind 'switch'."""
+"""These `doctor` checks report the same Open vSwitch failures as the health monitor."""
 
 
 def site_status(
@@ -27,16 +27,17 @@ def site_status(
     findings: Sequence[FindingView],
     silent_topologies: Set[str] = frozenset(),
 ) -> StatusView:
-    """Return the status of the site.
+    """Return the combined status of all hosts.
 
-    `parts` has the sync status of each topology on each host that replied. `silent_topologies` have a part
-    on a host that did not reply.
+    `parts` has the sync status of each topology on each host that replied. `silent_topologies` names the
+    topologies that use a host which did not reply.
     """
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.kind == "switch"}
     faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
-    # Doctor has a check for each dnsmasq that does not start, which repeats the health of its DHCP service.
+    # Both `doctor` and the health monitor report a dnsmasq that does not start. Keep only the health
+    # monitor's report.
     stopped_services = {
         (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
         for fault in faults
@@ -79,7 +80,10 @@ def _links_of_faulty_vms(
 def _sync_problems(
     parts: Iterable[PartView], faulty_entities: Set[tuple[str, str, str]]
 ) -> Iterator[ProblemView]:
-    """Report the configuration that a host could not apply, unless a fault of the same entity explains it."""
+    """Report the configuration that a host could not apply.
+
+    Skip a topology if the health monitor already reports a fault for every affected object.
+    """
     parts_by_reason: dict[tuple[str, Status, str], list[PartView]] = defaultdict(list)
     for part in parts:
         unfinished = [entity for entity in part.entities if entity.status is part.status]
@@ -87,7 +91,8 @@ def _sync_problems(
             (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
         )
         if part.status is not Status.IN_SYNC and not is_explained:
-            # A stale host has one reason for all of its topologies.
+            # If a host's status is stale, all of its topologies have the same reason, so report the reason
+            # once.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_reason[topology, part.status, part.reason].append(part)
     for (topology, status, reason), similar_parts in parts_by_reason.items():
@@ -109,7 +114,7 @@ def _sync_problems(
 
 
 def _doctor_problems(findings: Iterable[FindingView], stopped_switches: Set[str]) -> Iterator[ProblemView]:
-    """Report the errors that do not come from the health, such as an expired certificate."""
+    """Report the `doctor` errors that the health monitor lacks, such as an expired certificate."""
     errors_by_text: dict[tuple[str, str], list[FindingView]] = defaultdict(list)
     for finding in findings:
         repeats_health = finding.cause or (

@@ -1,4 +1,7 @@
-"""Subnets of stored topologies that are one address: former versions took 10.9.0.0 for 10.9.0.0/32."""
+"""Warn about single addresses in stored topologies that were probably meant as subnets.
+
+Earlier versions of vswitchctl interpreted 10.9.0.0 as 10.9.0.0/32.
+"""
 
 from __future__ import annotations
 
@@ -15,28 +18,31 @@ _finding = partial(FindingView, area="paths", check="subnets")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """It stays as stored: only its author knows what is meant."""
+    """Yield a warning for each /32 or /128 prefix whose address ends in zero.
+
+    The stored value is not corrected, because only the topology's author knows the intended subnet.
+    """
     for name, stored in sorted(facts.intent.items()):
-        for names, text in _named(stored.topology):
-            network = ip_network(text)
+        for location, cidr in _named(stored.topology):
+            network = ip_network(cidr)
             if network.prefixlen == network.max_prefixlen and ends_in_zero(network.network_address):
                 address = network.network_address
-                meant = f"{address}/{probable_length(address)}"
+                subnet = f"{address}/{probable_length(address)}"
                 yield _finding(
                     level="warning",
                     found=(
-                        f"topology '{name}' uses the value {text} in {names}. This value is a single "
+                        f"topology '{name}' uses the value {cidr} in {location}. This value is a single "
                         "address and not a subnet"
                     ),
                     remedy=(
-                        f"if you mean the whole subnet, write {meant} in the topology file, and apply the "
+                        f"if you mean the whole subnet, write {subnet} in the topology file, and apply the "
                         "file"
                     ),
                 )
 
 
 def _named(topology: Topology) -> Iterator[tuple[str, str]]:
-    """Every address or subnet that a rule, a group, a route or a network names, and where."""
+    """Yield the location and value of every prefix in the ACLs, groups, networks and routes."""
     for name, rules in topology.acls.items():
         for number, rule in enumerate(rules, 1):
             if rule.peer.cidr is not None:

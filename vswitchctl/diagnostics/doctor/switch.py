@@ -1,4 +1,4 @@
-"""Check Open vSwitch: whether it runs, its version, datapath, offload, bridges, and other managers."""
+"""Check that Open vSwitch runs, and check its version, datapath, offload, bridges and managers."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from vswitchctl.model.views.doctor import Area, FindingView
 from vswitchctl.plurals import counted
 
 MIN_OVS_VERSION = (3, 1)
-"""The oldest Open vSwitch that vswitchctl is made for."""
+"""This is the oldest version of Open vSwitch that vswitchctl supports."""
 
 MANY, TOO_MANY = 0.8, 0.95
-"""Used shares of a conntrack table: a warning, an error."""
+"""A conntrack table causes a warning when it is 80% full, and an error when it is 95% full."""
 
 _finding = partial(FindingView, area="switch")
 
@@ -52,7 +52,7 @@ def _vswitchd(switch: SwitchFacts) -> FindingView:
 
 def _version(switch: SwitchFacts) -> FindingView:
     numbers = re.match(r"(\d+)\.(\d+)", switch.version)
-    wanted = ".".join(map(str, MIN_OVS_VERSION))
+    minimum = ".".join(map(str, MIN_OVS_VERSION))
     if numbers is None:
         return _finding(
             check="version",
@@ -64,8 +64,8 @@ def _version(switch: SwitchFacts) -> FindingView:
         return _finding(
             check="version",
             level="error",
-            found=f"Open vSwitch {switch.version} is older than the required version {wanted}",
-            remedy=f"install Open vSwitch {wanted} or later",
+            found=f"Open vSwitch {switch.version} is older than the required version {minimum}",
+            remedy=f"install Open vSwitch {minimum} or later",
         )
     return _finding(check="version", level="ok", found=f"Open vSwitch {switch.version}")
 
@@ -87,7 +87,7 @@ def _datapath(switch: SwitchFacts, module: bool) -> FindingView:
 
 
 def _offload(switch: SwitchFacts) -> FindingView:
-    """Flows that a network card takes over are also counted and metered there, as far as it can."""
+    """Warn if hardware offload is in effect, because a NIC may not count or meter offloaded flows."""
     check = "hardware offload"
     if not switch.hardware_offload:
         return _finding(check=check, level="ok", found="off")
@@ -110,25 +110,27 @@ def _offload(switch: SwitchFacts) -> FindingView:
 
 def _bridges(switch: SwitchFacts) -> Iterator[FindingView]:
     owned = [bridge for bridge in switch.bridges if bridge.owner is not None]
-    fine = True
+    all_ok = True
     for bridge in owned:
-        wrong = [] if bridge.fail_mode == "secure" else [f"fail_mode is '{bridge.fail_mode or 'standalone'}'"]
-        wrong += (
+        problems = (
+            [] if bridge.fail_mode == "secure" else [f"fail_mode is '{bridge.fail_mode or 'standalone'}'"]
+        )
+        problems += (
             [f"the bridge has other OpenFlow controllers: {', '.join(bridge.controllers)}"]
             if bridge.controllers
             else []
         )
-        if wrong and bridge.owner is not None:
-            fine = False
+        if problems and bridge.owner is not None:
+            all_ok = False
             yield _finding(
-                check="bridges", level="error", found=f"{bridge.name}: {', and '.join(wrong)}",
+                check="bridges", level="error", found=f"{bridge.name}: {', and '.join(problems)}",
                 remedy=(
                     "find the other program that changes the settings of the bridge. While the vswitchctl "
                     "daemon is running, it restores the correct settings"
                 ),
                 topology=bridge.owner.topology, entity=bridge.owner.entity,
             )  # fmt: skip
-    if fine:
+    if all_ok:
         yield _finding(
             check="bridges",
             level="ok",
@@ -140,13 +142,13 @@ def _bridges(switch: SwitchFacts) -> Iterator[FindingView]:
 
 
 def _managers(switch: SwitchFacts) -> FindingView:
-    others = [*switch.managers, *([f"OVN at {switch.ovn}"] if switch.ovn else [])]
-    if not others:
+    managers = [*switch.managers, *([f"OVN at {switch.ovn}"] if switch.ovn else [])]
+    if not managers:
         return _finding(check="managers", level="ok", found="no other controller manages this Open vSwitch")
     return _finding(
         check="managers",
         level="warning",
-        found=f"other controllers can change this Open vSwitch: {', '.join(others)}",
+        found=f"other controllers can change this Open vSwitch: {', '.join(managers)}",
         remedy=(
             "make sure that the other controllers use only their own bridges, or disconnect them: "
             "ovs-vsctl del-manager"
@@ -155,15 +157,18 @@ def _managers(switch: SwitchFacts) -> FindingView:
 
 
 def connection_table(area: Area, used: int, maximum: int, setting: str) -> FindingView:
-    """setting: what raises its limit. A full table drops new connections."""
-    part = used / maximum if maximum else 0.0
+    """Report how full a conntrack table is. A full table drops new connections.
+
+    `setting` is the command that raises the table's limit.
+    """
+    used_fraction = used / maximum if maximum else 0.0
     usage = f"{used} of {maximum} connections"
-    if part < MANY:
+    if used_fraction < MANY:
         return FindingView(area=area, check="connection table", level="ok", found=usage)
     return FindingView(
         area=area,
         check="connection table",
-        level="error" if part >= TOO_MANY else "warning",
+        level="error" if used_fraction >= TOO_MANY else "warning",
         found=usage,
         remedy=(
             f"raise the limit of the connection table ({setting}), or list the connections that fill it: "

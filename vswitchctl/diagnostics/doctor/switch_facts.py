@@ -1,4 +1,4 @@
-"""Facts of Open vSwitch's database and daemon, for `vswitchctl doctor`. Read once."""
+"""Read facts from the Open vSwitch database and ovs-vswitchd for `vswitchctl doctor`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from vswitchctl.model.state.resources import OWNER_KEY, Owner, parse_owner
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(3.0)
-"""A person waits for the answer, and it is there at once or not at all."""
+"""This timeout is short, because a user is waiting and a working Open vSwitch replies immediately."""
 
 COLUMNS = {
     "Open_vSwitch": ("ovs_version", "other_config", "external_ids", "manager_options", "dpdk_initialized"),
@@ -31,11 +31,11 @@ MIRROR_COLUMNS = {
         "_uuid", "name", "output_port", "output_vlan", "select_all", "select_src_port", "select_dst_port",
     ),
 }  # fmt: skip
-"""These columns are read only if one of our bridges has a mirror, because a host can have many ports."""
+"""The mirror columns are read only if a managed bridge has a mirror, because a host can have many ports."""
 
 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
-    """Raises nothing: the facts name what does not answer."""
+    """Read the state of Open vSwitch. Connection errors are stored in the result and not raised."""
     appctl = Unixctl(rundir, SECONDS)
     vswitchd, connections = "", None
     try:
@@ -69,7 +69,7 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
 
 
 def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
-    """Yield the mirrors of our bridges. Raises Unreachable."""
+    """Yield the mirrors of the managed bridges. Raise Unreachable if the database does not reply."""
     tables = select(remote, "Open_vSwitch", MIRROR_COLUMNS, SECONDS)
     all_ports = {row["_uuid"]: row for row in tables["Port"]}
     mirrors = {row["_uuid"]: row for row in tables["Mirror"]}
@@ -99,7 +99,10 @@ def _owner(row: Row) -> Owner | None:
 
 
 def _connections(appctl: Unixctl) -> tuple[int, int] | None:
-    """Entries of the userspace datapath's table and its limit; None without such a datapath."""
+    """Return the number of conntrack entries in the userspace datapath, and the table's limit.
+
+    Return None if the switch has no userspace datapath.
+    """
     try:
         used, maximum = (
             int(appctl(f"dpctl/ct-get-{name}", "netdev@ovs-netdev")) for name in ("nconns", "maxconns")
@@ -115,10 +118,10 @@ def _bridge(row: Row, controllers: list[Row]) -> BridgeFact:
 
 
 def _targets(references: Any, rows: list[Row]) -> tuple[str, ...]:
-    wanted = set(many(references))
-    return tuple(sorted(row["target"] for row in rows if row["_uuid"] in wanted))
+    uuids = set(many(references))
+    return tuple(sorted(row["target"] for row in rows if row["_uuid"] in uuids))
 
 
 def _text(value: Any) -> str:
-    """Of an optional column."""
+    """Return the value of an optional OVSDB column as a string, or '' if the column is empty."""
     return "" if value == [] else str(value)

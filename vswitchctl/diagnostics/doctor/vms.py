@@ -1,4 +1,4 @@
-"""Virtual machines that differ from their topology: renamed, with a duplicate MAC, or unprotected."""
+"""Report VMs that were renamed, have a duplicate MAC address, or are unprotected."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _finding = partial(FindingView, area="libvirt", level="warning")
 
 
 Learned = Mapping[str, Mapping[str, str]]
-"""Linux bridge -> MAC address -> the port that it was learned on, but for ports of ours."""
+"""This type maps a Linux bridge and a MAC address to the port on which the bridge learned the address.
+
+Ports that vswitchctl manages are omitted.
+"""
 
 
 def findings(intent: Intent, host: str, vms: VmFacts, learned: Learned) -> Iterator[FindingView]:
@@ -52,7 +55,7 @@ def _renamed(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
 
 
 def _doubled(stored: Stored, local: Topology, learned: Learned) -> Iterator[FindingView]:
-    """A declared MAC address that a Linux bridge of its network has learned behind a port of others."""
+    """Warn if a Linux bridge has learned an interface's MAC address on an unmanaged port."""
     attached = wires(stored.topology).attached
     for bridge, node in local.nodes.items():
         if not isinstance(node, LinuxBridge) or bridge not in learned:
