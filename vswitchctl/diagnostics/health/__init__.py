@@ -1,1 +1,4 @@
-"""Observe whether the parts of the network work. docs/design/health.md describes the design."""
+"""Check whether network components such as uplinks, tunnels and VM interfaces work.
+
+The code calls such a component a "part". docs/design/health.md describes the design.
+"""

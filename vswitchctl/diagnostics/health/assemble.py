@@ -22,12 +22,12 @@ from vswitchctl.model.state.intent import Intent
 def create_health_checks(
     sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]
 ) -> tuple[HealthMonitor, list[FaultDetector]]:
-    """Return a monitor that observes every kind of part, and the fault detectors of all features."""
+    """Create the health monitor with all its observers, and the fault detectors of all features."""
     loop = sources.loop
 
     def snapshot() -> HealthSnapshot:
         intent: Intent = {}
-        with suppress(Unreachable):  # The sync status and doctor report a database that was never read.
+        with suppress(Unreachable):  # The sync status and `doctor` already report an unreadable database.
             intent = {
                 name: stored for name, stored in sources.read_intent().items() if stored.concerns(loop.host)
             }

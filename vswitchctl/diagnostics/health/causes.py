@@ -1,4 +1,7 @@
-"""The causes with which one observer refers to the faults that another observer reports."""
+"""Build cause IDs, which are the strings that link a fault to its root cause.
+
+A health observer uses a cause ID to refer to a fault that another observer reports.
+"""
 
 from __future__ import annotations
 
@@ -7,20 +10,20 @@ from vswitchctl.model.views.health import host_cause, switch_cause, uplink_cause
 
 
 def host_causes(host: str) -> tuple[str, ...]:
-    """Return the causes that can stop a host from forwarding traffic."""
+    """Return the IDs of the root causes that can stop a host from forwarding traffic."""
     return host_cause(host), switch_cause(host)
 
 
 def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]:
-    """Return the causes that can stop an uplink of a host from carrying traffic."""
+    """Return the IDs of the root causes that can stop a host's uplink from carrying traffic."""
     return *host_causes(host), uplink_cause(host, topology.name, f"nodes/{uplink}")
 
 
 def dhcp_cause(host: str, topology: str, network: str) -> str:
-    """Return the cause of all faults that follow from a network's stopped DHCP service."""
+    """Return the root cause ID for the faults that result from a network's stopped DHCP service."""
     return f"dhcp:{host}:{topology}/{network}"
 
 
 def range_cause(topology: str, network: str) -> str:
-    """Return the cause of all faults that follow from a full address range. It is the same on all hosts."""
+    """Return the root cause ID for a full address range. The ID is the same on all hosts."""
     return f"address-range:{topology}/{network}"

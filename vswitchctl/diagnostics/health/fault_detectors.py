@@ -1,6 +1,6 @@
-"""The interface of fault detectors, which find the traces that a fault leaves in a switch.
+"""Define the interface of fault detectors, which search a switch for evidence of faults.
 
-Such traces expire, so the daemon polls the detectors and records events. `doctor` also runs the detectors.
+The evidence expires, so the daemon polls the detectors and records events. `doctor` also runs the detectors.
 """
 
 from __future__ import annotations
@@ -13,11 +13,14 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import NewEvent
 
 FaultKey = tuple[str | int, ...]
-"""The identity of a fault. The first item names the kind of fault, so that the keys of detectors differ."""
+"""A `FaultKey` identifies a fault. The first item names the kind of fault, so detectors never share a key."""
 
 
 class LastingFault(NamedTuple):
-    """A fault whose start and end are both events. The named gauge is 1 while the fault lasts."""
+    """A fault that causes one event when it starts and another event when it ends.
+
+    `gauge` names a metric whose value is 1 while the fault lasts.
+    """
 
     start_event: NewEvent
     end_event: NewEvent
@@ -33,11 +36,14 @@ class Detection:
     """Each event is recorded when its fault appears, and is not repeated while the fault recurs."""
     lasting_faults: Mapping[FaultKey, LastingFault] = field(default_factory=dict)
     findings: Callable[[Sequence[FindingView]], Iterable[FindingView]] = lambda _: ()
-    """Return the results for `doctor`. The argument has the results of doctor's other checks."""
+    """Return the detector's results for `doctor`. The argument holds the results of the other checks."""
     suspects: frozenset[Hashable] = frozenset()
-    """The places at which only a probe can show the kind of fault."""
+    """`suspects` holds the locations at which a probe packet is needed to determine the kind of fault."""
     probe: Callable[[], None] = lambda: None
-    """Send probes to the suspects. The daemon then runs the detector again before it records any event."""
+    """Send probe packets to the suspected fault locations.
+
+    The daemon then runs the detector again before it records any event.
+    """
 
 
 FaultDetector = Callable[[], Detection]

@@ -45,7 +45,10 @@ class FeatureHealth:
 
 @dataclass(frozen=True)
 class HealthHooks(Hooks):
-    """The daemon calls `create` once when it starts. The function must not do any I/O."""
+    """The hook with which a feature creates its health checks.
+
+    The daemon calls `create` once at startup. `create` must not perform any I/O.
+    """
 
     module: ClassVar[str] = "health"
 

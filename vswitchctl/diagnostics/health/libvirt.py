@@ -25,7 +25,7 @@ def needs_libvirt(intent: Intent) -> bool:
 
 
 def observe_libvirt(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    """Yield one view for each libvirt URI, unless no topology needs libvirt."""
+    """Yield the health of each libvirt connection. Yield nothing if no topology needs libvirt."""
     if loop.domains is None or not needs_libvirt(snapshot.intent):
         return
     for uri, problem in sorted(loop.domains.liveness.problems(LIBVIRT_TIMEOUT).items()):

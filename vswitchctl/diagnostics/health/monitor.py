@@ -1,4 +1,7 @@
-"""The single source of a host's health. It runs the observers on request, and caches their results."""
+"""Run the health observers of a host on request, and cache their results.
+
+All health reports of a host come from this monitor.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ CACHE_INTERVAL: Final = scaled(1.0)
 """A result is reused for this many seconds, which limits the rate of probes."""
 
 OBSERVATION_TIMEOUT: Final = scaled(3.0)
-"""The parts of an observer that needs more seconds than this are reported as unknown."""
+"""If an observer runs for longer than this many seconds, the health of its components is unknown."""
 
 
 @dataclass(slots=True)
@@ -41,7 +44,7 @@ class _Observation:
 
 
 class HealthMonitor:
-    """Reports the health of this host's parts. Any thread may use it."""
+    """Reports the health of this host's network components. The class is thread-safe."""
 
     def __init__(self, snapshot: Callable[[], HealthSnapshot], observers: Iterable[Observer]) -> None:
         self._snapshot = snapshot
@@ -50,9 +53,10 @@ class HealthMonitor:
         self._observations: dict[Observer, _Observation] = {}
 
     def views(self, kinds: Collection[PartKind] = ()) -> tuple[HealthView, ...]:
-        """Return the health of the parts of these kinds, or of all parts if no kind is given.
+        """Return the health of the components of the given kinds, or of all components by default.
 
-        The call takes at most OBSERVATION_TIMEOUT. An observation that fails is reported as unknown.
+        The call takes at most OBSERVATION_TIMEOUT. If an observer fails, its components are reported as
+        unknown.
         """
         snapshot = self._snapshot()
         observers = [
@@ -70,7 +74,7 @@ class HealthMonitor:
         return tuple(view for view in views if not kinds or view.kind in kinds)
 
     def _start(self, observer: Observer, snapshot: HealthSnapshot) -> _Observation:
-        """Start an observation, unless one is running or has just finished."""
+        """Run an observer in a new thread, unless its current or most recent run can be reused."""
         observation = self._observations.get(observer)
         if observation is None or not observation.is_reusable(observer, snapshot.last_pass.number):
             observation = _Observation(snapshot.last_pass.number, time.monotonic() + OBSERVATION_TIMEOUT)
@@ -93,7 +97,7 @@ def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observa
 
 
 def _completed(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
-    """Add the host, the source line and a default cause, so that the observers do not have to."""
+    """Fill in the host, the line of the topology file and a default cause ID in a health report."""
     stored = snapshot.intent.get(view.topology)
     host = view.host or snapshot.host
     source = view.source or (stored.source(view.entity) if stored and view.entity else None)
@@ -102,7 +106,7 @@ def _completed(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
 
 
 def _unknown_parts(observer: Observer, snapshot: HealthSnapshot, reason: str) -> tuple[HealthView, ...]:
-    """Return one view for each kind that the observer could not observe."""
+    """Return an 'unknown' health report for each kind of component that a failed observer covers."""
     return tuple(
         HealthView(
             host=snapshot.host,

@@ -1,4 +1,4 @@
-"""The interface between the health monitor and the code that observes one kind of part."""
+"""Define the interface of observers, which check network components for the health monitor."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PROBE_TIMEOUT: Final = scaled(1.0)
 
 @dataclass(frozen=True, slots=True)
 class HealthSnapshot:
-    """The topologies that have a part on this host, and the result of the last reconcile pass."""
+    """The topologies that use this host, and the result of the last reconcile pass."""
 
     host: str
     intent: Intent
@@ -26,14 +26,14 @@ class HealthSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class Observer:
-    """A function that returns the health of all parts of some kinds on this host.
+    """A health check for all components of the given `kinds` on this host, such as all uplinks.
 
-    The monitor calls `observe` in a thread of its own, and never twice at the same time. The function may
-    raise VswitchctlError or OSError. If the host has no such parts, the function must not do any I/O.
+    The monitor calls `observe` in a separate thread, and never twice at the same time. `observe` may raise
+    VswitchctlError or OSError. If the host has no such components, `observe` must not perform any I/O.
     """
 
     kinds: tuple[PartKind, ...]
     observe: Callable[[HealthSnapshot], Iterable[HealthView]]
     is_cached: bool = True
     order: int = 1000
-    """The monitor returns the results of observers with a lower number first."""
+    """The monitor sorts the observers' results by `order`, with the lowest value first."""

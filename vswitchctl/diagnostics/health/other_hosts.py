@@ -1,4 +1,4 @@
-"""The health of a host that has never connected, and therefore cannot report it."""
+"""Build the health report for a host whose daemon has never connected to the database."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Group the faults of a site by their cause, so that one cause is one problem."""
+"""Group the faults of all hosts by root cause, so that each root cause is reported once."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.model.views.status import PartCount, ProblemView
 
 
 def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
-    """Return one problem for each cause that no other cause explains."""
+    """Return one problem for each root cause, and list the dependent faults as its consequences."""
     faults_by_cause = by_cause(view for view in views if view.is_fault)
     own_faults: dict[str, list[HealthView]] = defaultdict(list)
     consequences: dict[str, list[HealthView]] = defaultdict(list)
@@ -24,7 +24,7 @@ def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
 
 def _problem(cause: str, faults: Sequence[HealthView], consequences: Sequence[HealthView]) -> ProblemView:
     worst = worst_health(faults) or faults[0]
-    # Several hosts may report the same part. One of their reasons is enough.
+    # Several hosts may report the same faulty component. Keep only the first reason for each component.
     reasons: dict[tuple[str, ...], str] = {}
     for fault in (worst, *faults, *consequences):
         reasons.setdefault((fault.cause, fault.topology, fault.entity, fault.name), fault.reason)
@@ -44,7 +44,7 @@ def _problem(cause: str, faults: Sequence[HealthView], consequences: Sequence[He
 
 
 def count_parts(views: Sequence[HealthView]) -> Iterator[PartCount]:
-    """Count the parts of each kind that the site has."""
+    """Count the working, faulty, inactive and unchecked components of each kind."""
     for kind in get_args(PartKind):
         parts = [view for view in views if view.kind == kind and view.name]
         if parts:

@@ -20,10 +20,14 @@ SWITCH_TIMEOUT: Final = scaled(2.5)
 
 
 def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Observer]:
-    """Return the observers. `process_problems` describes the servers of this host that keep failing."""
+    """Return the health observers for this host's daemon and for Open vSwitch.
+
+    `process_problems` describes the servers of this host that keep failing.
+    """
     return [
         Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
-        # Readers use the switch only if it works. An outdated "ok" would make them wait for long timeouts.
+        # The switch's health is never cached. After an outdated "ok", callers would query a stopped switch
+        # and wait for long timeouts.
         Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
     ]
 
@@ -48,10 +52,9 @@ def _observe_host(
 
 
 def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    """Return the health of Open vSwitch.
+    """Yield the health report of Open vSwitch, and a copy of the report for each local bridge.
 
-    The result also has a copy of that view for each bridge that depends on Open vSwitch. The copies have an
-    empty name.
+    The copies have an empty name.
     """
     switch = _switch_health(sources, snapshot)
     yield switch

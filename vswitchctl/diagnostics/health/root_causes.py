@@ -1,6 +1,7 @@
-"""Decide which faults are consequences of other faults. Pure.
+"""Decide which faults are consequences of other faults.
 
-`apply` uses this module without loading pydantic, so the functions read only the JSON fields of the views.
+The `apply` command uses this module without loading pydantic, so the functions read only the JSON fields of a
+HealthView.
 """
 
 from __future__ import annotations
@@ -39,19 +40,20 @@ def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str
 
 
 def _explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map each cause to the cause that explains it. The result has no cycles.
+    """Map each fault cause to the underlying cause that explains it. The result has no cycles.
 
-    A cause is explained only if each of its faults is explained. Otherwise an unrelated fault could hide it.
+    A cause counts as explained only if all of its faults are explained. Otherwise, an unrelated fault could
+    hide a real problem.
     """
     explanations: dict[str, str] = {}
     for cause, faults in sorted(faults_by_cause.items()):
         candidates = [
             [
-                other
-                for other in fault.explained_by
-                if other in faults_by_cause
-                and _is_down(faults_by_cause[other])
-                and not _leads_to(other, cause, explanations)
+                underlying_cause
+                for underlying_cause in fault.explained_by
+                if underlying_cause in faults_by_cause
+                and _is_down(faults_by_cause[underlying_cause])
+                and not _leads_to(underlying_cause, cause, explanations)
             ]
             for fault in faults
         ]
@@ -61,7 +63,7 @@ def _explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[s
 
 
 def _is_down(faults: Iterable[HealthView]) -> bool:
-    """Check that a part has stopped working. A part that is merely degraded explains no other fault."""
+    """Check whether a component is down. A degraded component never explains another fault."""
     return any(fault.health == "down" for fault in faults)
 
 

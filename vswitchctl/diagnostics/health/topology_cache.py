@@ -1,4 +1,7 @@
-"""Cache what an observer derives from each topology, and tell which topologies are being applied."""
+"""Cache the data that health observers compute from each topology.
+
+The module also checks whether a topology's current generation has been applied.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +17,14 @@ T = TypeVar("T")
 
 
 class TopologyCache(Generic[T]):
-    """Calls `derive(stored, host)` only for the topologies that have changed since the last call."""
+    """A cache that calls `derive(stored, host)` again only if the topology has changed."""
 
     def __init__(self, derive: Callable[[Stored, str], list[T]]) -> None:
         self._derive = derive
         self._results: dict[str, Latest[list[T]]] = {}
 
     def items(self, snapshot: HealthSnapshot) -> Iterator[T]:
-        """Yield the derived items of all topologies."""
+        """Yield the items that `derive` returns for each topology, using cached results if possible."""
         self._results = {name: self._results.get(name) or Latest(self._derive) for name in snapshot.intent}
         for name, stored in sorted(snapshot.intent.items()):
             yield from self._results[name](stored, snapshot.host)

@@ -1,4 +1,4 @@
-"""The uplinks and tunnels that a topology declares, and the state of the switches that have them."""
+"""Locate the uplinks and tunnel endpoints of a topology, and read the state of their switches."""
 
 from __future__ import annotations
 
@@ -44,20 +44,20 @@ class UplinkPlace(NamedTuple):
 
     @property
     def device_port(self) -> PortKey:
-        """Return the port that has the uplink's devices."""
+        """Return the Open vSwitch port that contains the uplink's network devices."""
         return bond_ports(self.topology, self.name, self.port.bridge).port if self.node.bonded else self.port
 
     def source(self, stored: Stored) -> str | None:
-        """Return the line that declares the uplink, or else the line of the LAN that implies it."""
+        """Return the location in the topology file that declares the uplink, or else its LAN."""
         return stored.source(self.entity) or stored.source(f"nodes/{self.node.lan}")
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The uplinks and tunnel addresses of a topology. A place is a host or a remote switch.
+    """The uplinks and tunnel addresses of a topology.
 
-    `uplinks` has the uplinks of all hosts by name. `places` maps each node to its place, and `addresses` maps
-    each place to its tunnel address.
+    `uplinks` holds the uplinks of all hosts by name. `places` maps each node to its host or remote switch.
+    `addresses` maps each host or remote switch to its tunnel address.
     """
 
     uplinks: Mapping[str, UplinkPlace]
@@ -66,18 +66,21 @@ class Layout:
 
 
 def describe_place(place: str) -> str:
-    """Return 'host hv1' or 'switch ssl:198.51.100.7:6640'."""
+    """Return a label for messages, such as 'host hv1' or 'switch ssl:198.51.100.7:6640'."""
     return f"{'switch' if is_switch(place) else 'host'} {place}"
 
 
 def layout_of(topology: Topology, home: str) -> Layout:
-    """Return the layout. `home` is the host of a topology that names no hosts."""
+    """Find the uplinks, node locations and tunnel addresses of a topology.
+
+    `home` is the default host, which is used if the topology names no hosts.
+    """
     nodes = {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
     if not nodes and not topology.hosts:
         return Layout({}, {}, {})
     places, switches = placement(topology), remote_switches(topology)
     uplinks = {}
-    for name, bridge in (way for link in topology.links for way in link.ways if way[0] in nodes):
+    for name, bridge in (ends for link in topology.links for ends in link.ways if ends[0] in nodes):
         node, place = nodes[name], places.get(bridge) or home
         patch = bond_ports(topology.name, name, bridge).patch
         port = patch if node.bonded else PortKey(bridge, node.interfaces[0])
@@ -87,14 +90,14 @@ def layout_of(topology: Topology, home: str) -> Layout:
 
 
 class Layouts:
-    """Caches the layout of each topology. Any thread may use it."""
+    """A thread-safe cache of each topology's uplinks and tunnel addresses."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._cache: dict[str, Latest[Layout]] = {}
 
     def of(self, snapshot: HealthSnapshot) -> Iterator[tuple[Stored, Layout]]:
-        """Return each topology of the host with its layout."""
+        """Return each topology of this host together with its uplinks and tunnel addresses."""
         with self._lock:
             self._cache = {name: self._cache.get(name) or Latest(layout_of) for name in snapshot.intent}
             layouts = [
@@ -105,9 +108,9 @@ class Layouts:
 
 
 def read_switch(loop: LoopHandle, stored: Stored, place: str) -> ObservedOvs | None:
-    """Return the state of this host's switch or of a remote switch, or None if it is not available.
+    """Return the state of the local or a remote switch, or None if the state is not available.
 
-    The observer of the kind 'switch' and the sync status report a database that does not reply.
+    The switch's health check and the sync status already report an unreachable Open vSwitch database.
     """
     if is_switch(place):
         switch = remote_switches(stored.topology)[place]

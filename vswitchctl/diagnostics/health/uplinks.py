@@ -1,4 +1,7 @@
-"""Observe the devices of each uplink. The feature that implements the uplink judges their states."""
+"""Read the link states of each uplink's devices.
+
+The feature that implements an uplink derives the uplink's health from these states.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +19,10 @@ from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
 
 UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], HealthView | None]
-"""Return the health of an uplink from the states of its devices and of its switch.
+"""An `UplinkJudge` computes the health of an uplink from the states of its devices and its switch.
 
-A judge returns None for a kind of uplink that another feature implements."""
+The function returns None for a kind of uplink that another feature implements.
+"""
 
 
 class UplinkObserver:
@@ -30,7 +34,7 @@ class UplinkObserver:
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         for stored, layout in self._layouts.of(snapshot):
             for uplink in layout.uplinks.values():
-                # The sync status reports an uplink that has no port yet.
+                # Skip an uplink that has no port yet, because the sync status reports that problem.
                 if uplink.host == snapshot.host and uplink.port in snapshot.last_pass.desired.ovs.ports:
                     ovs = read_switch(self._loop, stored, uplink.place)
                     yield self._view(uplink, ovs).model_copy(update={"source": uplink.source(stored)})
@@ -53,7 +57,10 @@ class UplinkObserver:
 
 
 def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState]:
-    """Return the states as the database of a remote switch has them. A disabled device has no link there."""
+    """Return the link states of an uplink's devices from the database of a remote switch.
+
+    That database shows a disabled device as having no carrier.
+    """
     bond = ovs.bonds.get(uplink.device_port)
     if bond is not None:
         return {member.name: LinkState.UP if member.up else LinkState.NO_CARRIER for member in bond.members}
@@ -62,7 +69,7 @@ def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState
 
 
 def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
-    """Return a constructor of health views in which the fields that identify the uplink are set."""
+    """Return a HealthView constructor with preset fields that identify the uplink."""
     return partial(
         HealthView,
         topology=uplink.topology,
@@ -76,6 +83,6 @@ def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
 
 
 def uplink_blocks(uplink: UplinkPlace) -> tuple[Blockage, ...]:
-    """Return the packets that are lost if the uplink is down."""
+    """Return the bridge ports at which traffic is lost if the uplink is down."""
     ports = dict.fromkeys((uplink.port, uplink.device_port))
     return tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports)

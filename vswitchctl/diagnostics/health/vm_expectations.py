@@ -1,4 +1,4 @@
-"""List the VM interfaces that a topology places on this host. No I/O."""
+"""List the VM interfaces that a topology places on this host."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ class ExpectedInterface:
 
 @dataclass(frozen=True, slots=True)
 class RefusedNic:
-    """A NIC that names a network in libvirt, but could not join that network.
+    """A NIC that is configured for a libvirt network of vswitchctl, but could not join the network.
 
-    `cause` is set if another fault caused the refusal.
+    If another fault prevented the NIC from joining, `cause` identifies that fault.
     """
 
     owner: Owner
@@ -54,7 +54,7 @@ class RefusedNic:
 
 
 def expected_interfaces(stored: Stored, host: str) -> list[ExpectedInterface | RefusedNic]:
-    """Return the interfaces and the refused NICs of the topology's VMs on this host."""
+    """Return the VM interfaces on this host, and the NICs that could not join their network."""
     topology = stored.topology
     vms = {name: node for name, node in topology.nodes.items() if type(node) is Vm}
     if not vms:
@@ -73,7 +73,7 @@ def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterfac
             end, mac = f"{node_name}:{name}", nic_of(name)
             if end not in links:
                 continue
-            siblings = [other for key, other in vm.interfaces.items() if nic_of(key) == mac]
+            siblings = [sibling for key, sibling in vm.interfaces.items() if nic_of(key) == mac]
             yield ExpectedInterface(
                 owner=Owner(topology.name, f"interfaces/{end}"),
                 name=end,
@@ -87,8 +87,8 @@ def _interfaces(stored: Stored, vms: dict[str, Vm]) -> Iterator[ExpectedInterfac
                 has_joined=node_name not in stored.declared.nodes,
                 libvirt_network=names_in_libvirt.get(interface.network, ""),
                 nic_addresses=(
-                    *(address.partition("/")[0] for other in siblings for address in other.ip),
-                    *(pair.ip for other in siblings for pair in other.allowed if pair.ip),
+                    *(address.partition("/")[0] for sibling in siblings for address in sibling.ip),
+                    *(pair.ip for sibling in siblings for pair in sibling.allowed if pair.ip),
                 ),
             )
 
@@ -97,7 +97,8 @@ def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
     topology = stored.topology.name
     members = {member.mac: member for member in effective(stored.members)} if stored.refused else {}
     for entity, reason in stored.refused.items():
-        node_name, mac = entity.removeprefix("nodes/"), reason.split()[1]  # The reason begins with 'NIC MAC'.
+        # The reason has the form 'NIC <MAC address> ...', so the second word is the MAC address.
+        node_name, mac = entity.removeprefix("nodes/"), reason.split()[1]
         if node_name in vms:
             member = members.get(mac)
             is_range_full = member is not None and member.problem.startswith(NO_ADDRESS_LEFT)

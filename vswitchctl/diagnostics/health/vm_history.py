@@ -1,4 +1,4 @@
-"""Remember when each NIC began to run on this host, and which addresses DHCP used to give it."""
+"""Record when each VM NIC became active on this host, and its previous DHCP addresses."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ _Run = tuple[str, str, str, str, bool]
 
 
 def is_running(domain: Domain) -> bool:
-    """Check that a VM executes on this host, and can therefore reply."""
+    """Check whether a VM is running on this host and can therefore reply to probes."""
     return domain.runs and domain.state in ("running", "blocked")
 
 
 class VmHistory(Watcher):
-    """Watches the reconcile loop. Other threads may read the history at any time."""
+    """Records NIC start times and previous DHCP addresses after each reconcile pass.
+
+    Other threads may read the history at any time.
+    """
 
     def __init__(self) -> None:
         self._started: dict[_Run, float] = {}
@@ -28,11 +31,11 @@ class VmHistory(Watcher):
         self._former_addresses: dict[str, tuple[str, ...]] = {}
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
+        """Update the VM history after a reconcile pass."""
         self.record(before, after)
 
     def record(self, before: Pass, after: Pass) -> None:
-        """Record what has changed between two passes."""
+        """Record the NICs that started and the DHCP reservations that changed between two passes."""
         if after.domains is None:
             return
         if after.domains is not self._domains:
@@ -41,14 +44,14 @@ class VmHistory(Watcher):
             self._record_reservations(before, after)
 
     def age(self, domain: Domain, nic: DomainInterface) -> float:
-        """Return the seconds since the NIC began to run with its present device, network and link state."""
+        """Return the seconds since the NIC started or last changed its device, network or link state."""
         now = time.monotonic()
         if self._domains is None:
             return inf
         return now - self._started.get(_run(domain, nic), now)
 
     def former_addresses(self, mac: str) -> tuple[str, ...]:
-        """Return the addresses that were reserved for the MAC address before its last change."""
+        """Return the IP addresses that a MAC address had before its DHCP reservation last changed."""
         return self._former_addresses.get(mac, ())
 
     def _record_starts(self, domains: ObservedDomains) -> None:
@@ -75,7 +78,7 @@ def _run(domain: Domain, nic: DomainInterface) -> _Run:
 
 
 def _addresses(fields: list[str]) -> Iterator[str]:
-    """Yield the addresses among the fields of a reservation, which also include a tag and a name."""
+    """Yield the IP addresses in a DHCP reservation, and skip its tag and host name fields."""
     for text in fields:
         with suppress(ValueError):
             yield str(ip_address(text.strip("[]")))

@@ -37,16 +37,16 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 
 START_TIMEOUT: Final = scaled(5.0)
-"""An interface is not reported as faulty for this many seconds after its VM starts, resumes or arrives."""
+"""An interface is not reported as faulty for this many seconds after its VM starts, resumes or migrates."""
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
-"""A VM gets more time than a switch or a router, because it may have to wait for a CPU of a busy host."""
+"""A VM has more time to reply to a probe than a router, because the VM may have to wait for a CPU."""
 
 READ_TIMEOUT: Final = scaled(0.5)
-"""The observer waits this many seconds for libvirt to describe VMs again."""
+"""The health check waits this many seconds when it reloads the state of VMs from libvirt."""
 
 MAX_READS: Final = 50
-"""One observation reads at most this many VMs again. Later observations read the other VMs in turn."""
+"""One health check reloads at most this many VMs from libvirt. Later checks reload the remaining VMs."""
 
 _Expected = ExpectedInterface | RefusedNic
 
@@ -68,7 +68,10 @@ class _Domains:
 
 @dataclass(slots=True)
 class _Evidence:
-    """The measurements of one observation. `senders` has an entry for each TAP device that was probed."""
+    """The ports, MTUs and probe replies that one health check of the VMs has collected.
+
+    `senders` has an entry for each TAP device that was probed.
+    """
 
     snapshot: HealthSnapshot
     ports: Mapping[Owner, Sequence[PortKey]]
@@ -78,7 +81,7 @@ class _Evidence:
 
 
 class InterfaceObserver:
-    """Probes the running VMs, and combines their replies with what libvirt and the last pass report."""
+    """Checks VM interfaces by combining probe replies, libvirt's state and the last reconcile pass."""
 
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
@@ -92,22 +95,23 @@ class InterfaceObserver:
         loop.watch(self._history)
 
     def observe(self, snapshot: HealthSnapshot) -> list[HealthView]:
-        """Return one view for each interface and each refused NIC."""
+        """Return the health of each VM interface, and of each NIC that could not join its network."""
         parts, driver = list(self._expected.items(snapshot)), self._loop.domains
         if not parts or driver is None:
             return []
         domains = self._index(driver.read())
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
-        # A VM may have stopped during the probes, and libvirt sends no event for a changed link state.
-        doubtful = {
+        # Reload suspect VMs from libvirt. A VM may have stopped during the probes, and libvirt sends no event
+        # when a link state changes.
+        suspect_uuids = {
             domain.uuid
             for part, verdict in zip(parts, verdicts, strict=True)
             if verdict.health in FAULTS or (isinstance(part, ExpectedInterface) and not part.interface.ip)
             if (domain := domains.get(part.domain)) is not None and domain.active
         }
-        if doubtful:
-            driver.refresh(self._next_reads(doubtful), READ_TIMEOUT)
+        if suspect_uuids:
+            driver.refresh(self._next_reads(suspect_uuids), READ_TIMEOUT)
             domains = self._index(driver.read())
             verdicts = [self._judge(part, domains, evidence) for part in parts]
         return [
@@ -115,7 +119,7 @@ class InterfaceObserver:
         ]
 
     def _next_reads(self, uuids: set[str]) -> set[str]:
-        """Return the VMs whose turn it is to be read again."""
+        """Return the next batch of VMs to reload from libvirt, in round-robin order."""
         self._unread = deque(dict.fromkeys(uuid for uuid in (*self._unread, *uuids) if uuid in uuids))
         batch = list(self._unread)[:MAX_READS]
         self._unread.rotate(-len(batch))
@@ -173,7 +177,7 @@ class InterfaceObserver:
         domains: _Domains,
         evidence: _Evidence,
     ) -> Verdict:
-        """Return the worst verdict on an interface of a running VM."""
+        """Run all checks on an interface of a running VM, and return the worst result."""
         if nic.type not in PLUGGABLE:
             return Verdict(
                 Health.UNCHECKED, f"the VM has a NIC of type '{nic.type}', which bypasses the switch"

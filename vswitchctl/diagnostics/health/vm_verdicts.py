@@ -1,4 +1,4 @@
-"""Judge a VM interface by the state of its NIC, and by the addresses that the VM uses. No I/O."""
+"""Determine the health of a VM interface from its NIC's state and the addresses that the VM uses."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Verdict:
     explained_by: tuple[str, ...] = ()
 
     def reason(self, vm: str, host: str) -> str:
-        """Return the problem with the names of the VM and its host as the subject."""
+        """Return the problem text, with 'the VM' replaced by the names of the VM and its host."""
         return self.problem.replace("the VM", f"VM {vm} on host {host}", 1)
 
 
@@ -37,7 +37,7 @@ WORKING = Verdict(Health.OK)
 
 
 def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
-    """Judge the interface of a VM that is not known to run on this host. That is never a fault."""
+    """Return 'inactive' or 'unchecked' for an interface whose VM is not known to be running."""
     if domain is None and libvirt_replies:
         return Verdict(Health.INACTIVE, "the VM is not defined in libvirt")
     if domain is None or domain.unread:
@@ -49,7 +49,7 @@ def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
 
 
 def judge_refused_nic(nic: RefusedNic) -> Verdict:
-    """Judge a running VM's NIC that could not join its network."""
+    """Return the health of a running VM's NIC that could not join its network."""
     problem, _, remedy = nic.reason.partition("; ")
     remedy = f"{remedy[:1].upper()}{remedy[1:]}." if remedy else "Correct the NIC in the VM's XML."
     causes = (nic.cause,) if nic.cause else ()
@@ -57,7 +57,7 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
 
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
-    """Judge an interface if the running VM has no NIC with the interface's MAC address."""
+    """Return the health of an interface whose MAC address matches no NIC of the running VM."""
     if expected.has_joined:  # The host is about to delete the interface from the topology.
         return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
@@ -72,14 +72,18 @@ def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
 def judge_nic(
     expected: ExpectedInterface, vm: str, nic: DomainInterface, own_networks: Collection[str]
 ) -> Verdict:
-    """Judge what libvirt reports. `own_networks` has the names of vswitchctl's networks in libvirt."""
+    """Check the link state and the source network that libvirt reports for a NIC.
+
+    `own_networks` names the libvirt networks that vswitchctl manages.
+    """
     if not nic.link_up:
         return Verdict(
             Health.DOWN,
             f"the VM has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
         )
-    # A declared NIC may name any other source, because the topology overrides the VM's XML.
+    # If the topology file declares the NIC, the file overrides the source in the VM's XML. The source is then
+    # wrong only if it names a different vswitchctl network.
     names_our_network = nic.type == "network" and nic.source in own_networks
     is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
     if is_moved and not expected.tag:
@@ -97,7 +101,7 @@ def judge_nic(
 
 
 def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) -> Verdict:
-    """Judge the MTU of the TAP device. The daemon does not correct an MTU that the VM's XML sets."""
+    """Check the MTU of the TAP device. The daemon does not correct an MTU that the VM's XML sets."""
     if device_mtu is None or device_mtu >= expected.mtu:
         return WORKING
     return Verdict(
@@ -116,9 +120,10 @@ def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) 
 def judge_addresses(
     expected: ExpectedInterface, senders: Mapping[str, str], former_addresses: Collection[str] = ()
 ) -> Verdict:
-    """Judge the replies to the probes. `senders` maps the IP addresses that the VM used to its MAC address.
+    """Check that a VM replied to the probes from its expected IP and MAC addresses.
 
-    One working address in each IP version is enough, because DHCP gives a client only one IPv4 address.
+    `senders` maps each IP address that the VM used to the source MAC address. One working address for each IP
+    version is enough, because DHCP gives a client only one IPv4 address.
     """
     interface = expected.interface
     addresses = [address.partition("/")[0] for address in interface.ip]
