@@ -1,1 +1,1 @@
-"""What there is: ports, MAC tables, connections, meters, counters of ACL rules, declared objects."""
+"""List topologies, networks, endpoints, bridges, ports and addresses for the API."""

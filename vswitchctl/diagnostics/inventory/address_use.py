@@ -1,7 +1,7 @@
-"""List the IP addresses of each network with their holders, and count them. The module is pure.
+"""List and count the IP addresses that are in use in each network.
 
-The counts are computed from ranges, so the size of a subnet does not affect the time that they take.
-The caller supplies the topology's routes and NAT entries, because next hops and NAT also occupy addresses.
+The counts are computed from address ranges, so a large subnet is as fast to count as a small subnet. The
+caller supplies the topology's routes and NAT entries, because next hops and NAT also occupy addresses.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from vswitchctl.topology.queries.routing import router_of
 
 
 class _Holding(NamedTuple):
-    """An address or a range in a network. The fields have the same meaning as in an AddressView."""
+    """A used or reserved address or address range. The fields mean the same as in AddressView."""
 
     network: str
     address: str
@@ -40,7 +40,7 @@ class _Holding(NamedTuple):
 def address_views(
     stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
 ) -> Iterator[AddressView]:
-    """Yield the addresses that have a holder or are reserved, sorted by network and address."""
+    """Yield the IP addresses that are in use or reserved, sorted by network and address."""
     topology = stored.topology
     holdings = sorted(
         _holdings(stored, routes, translations),
@@ -60,7 +60,10 @@ def address_views(
 def subnet_views(
     stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
 ) -> Iterator[SubnetView]:
-    """Yield the counts of every subnet. The free addresses are those that the allocator can choose."""
+    """Yield the numbers of used, reserved and free addresses in every subnet.
+
+    An address counts as free if the allocator can assign it.
+    """
     topology = stored.topology
     used_spans = defaultdict[str, list[Span]](list)
     for holding in _holdings(stored, routes, translations):
@@ -160,7 +163,8 @@ def _of_interfaces(stored: Stored) -> Iterator[_Holding]:
             yield _Holding(network, address, kind, entity, end, mac, host, is_offered)
         for address in _single_addresses(interface.allowed):
             yield _Holding(network, address, "allowed", entity, end, host=host)
-    # A NIC that was refused after it got its addresses has no interface, but the addresses stay allocated.
+    # A NIC can be rejected after its addresses were allocated. The NIC then has no interface in the topology,
+    # but still occupies the addresses.
     for member in effective(stored.members):
         for address in map(bare, member.ip.split()):
             if member.network in topology.networks and (member.network, address) not in assigned:

@@ -1,4 +1,7 @@
-"""API queries of declared objects and their history: from the database, with statuses of the last pass."""
+"""Serve API queries about the stored topologies, their objects and their history.
+
+The objects come from the intent database, and their sync status comes from the last reconcile pass.
+"""
 
 from __future__ import annotations
 
@@ -45,108 +48,126 @@ Placed = TypeVar("Placed", NodeView, InterfaceView)
 
 
 class DeclaredService:
-    """Thread-safe; reads no switch."""
+    """Serves queries about stored topologies. The class is thread-safe and never reads the switch."""
 
     def __init__(self, store: Database, loop: LoopHandle, peers: Peers | None = None) -> None:
-        """peers: the daemons of other hosts, None where there are none."""
+        """Create the service. `peers` connects to the other hosts' daemons, or is None without peers."""
         self._declared = store
         self._loop = loop
         self._part_peers = peers
         self._owned = Latest(owned_by_tenants, layouts)
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
-        """Every stored topology. everywhere: with its state on all its hosts, by their daemons."""
+        """Return all stored topologies. If `everywhere` is set, their status covers all hosts."""
         intent = self._each()
         return self._views(intent, self._elsewhere(intent) if everywhere else None)
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
-        """One stored topology with its document and the status of each entity.
+        """Return a stored topology with its document and the sync status of each object.
 
-        They are of this host alone unless everywhere=True. Raises NotFound.
+        The status covers only this host unless `everywhere` is set. Raise NotFound if the topology does not
+        exist.
         """
         return self._details([self.stored(name)], everywhere)[0]
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
-        """Every stored topology, each as of `topology`. Other hosts are asked once for all of them."""
+        """Return the details of all topologies, sending at most one request to each other host."""
         return self._details(self._each(), everywhere)
 
     def _details(self, intent: Sequence[Stored], everywhere: bool) -> tuple[TopologyDetail, ...]:
         host = self._loop.host
-        elsewhere = self._elsewhere(intent) if everywhere else None
-        states = self._statuses(intent, elsewhere)
-        found = []
-        for stored, view in zip(intent, self._views(intent, elsewhere), strict=True):
-            shown = entities(stored.topology)
-            if elsewhere is None and stored.hosts - {host}:
+        remote_states = self._elsewhere(intent) if everywhere else None
+        states = self._statuses(intent, remote_states)
+        details = []
+        for stored, view in zip(intent, self._views(intent, remote_states), strict=True):
+            listed_entities = entities(stored.topology)
+            if remote_states is None and stored.hosts - {host}:
                 local_entities = entities_at(stored, host)
-                shown = tuple(entity for entity in shown if entity in local_entities)
-            status = tuple(states.entity(stored, entity) for entity in shown)
-            found.append(
+                listed_entities = tuple(entity for entity in listed_entities if entity in local_entities)
+            status = tuple(states.entity(stored, entity) for entity in listed_entities)
+            details.append(
                 TopologyDetail(view=view, document=stored.topology, tags=dict(stored.tags), entities=status)
             )
-        return tuple(found)
+        return tuple(details)
 
     def parts(self) -> tuple[PartView, ...]:
-        """The parts of topologies that this host has."""
+        """Return the sync status of each topology on this host."""
         return tuple(own_parts(self._each(), self._loop.host, self._loop.snapshot().last_pass))
 
     def document(self, topology: str) -> Topology:
-        """A stored topology as it was applied, without a look at what became of it. Raises NotFound."""
+        """Return a stored topology without its status. Raise NotFound if it does not exist."""
         return self.stored(topology).topology
 
     def stored(self, topology: str) -> Stored:
-        """A topology with its generation and sources, as of one moment. Raises NotFound."""
+        """Return a consistent snapshot of a topology, its generation and its source locations.
+
+        Raise NotFound if the topology does not exist.
+        """
         return find(self._declared.read(), topology)
 
     def host_labels(self) -> Mapping[str, dict[str, str]]:
-        """Host -> its labels, from topologies."""
+        """Return the labels that the stored topologies assign to each host."""
         return host_labels(stored.topology for stored in self._each())
 
     def history(self, topology: str) -> tuple[GenerationView, ...]:
-        """The generations that are kept, of a destroyed topology too. Raises NotFound."""
+        """Return the retained generations of a topology, even if the topology was destroyed.
+
+        Raise NotFound if the topology is unknown.
+        """
         stored = self._declared.read().get(topology)
         current = stored.generation if stored is not None else 0
-        past, waiting = self._declared.history(topology), self._declared.unconfirmed()
-        return tuple(generation_views(topology, past, current, waiting))
+        generations, unconfirmed = self._declared.history(topology), self._declared.unconfirmed()
+        return tuple(generation_views(topology, generations, current, unconfirmed))
 
     def changes(self, latest: int) -> tuple[GenerationView, ...]:
-        """The latest generations of all topologies, of destroyed ones too."""
+        """Return the most recent generations across all topologies, including destroyed topologies."""
         current = {name: stored.generation for name, stored in self._declared.read().items()}
-        found = [(name, one) for name, past in self._declared.histories().items() for one in past]
-        found.sort(key=lambda change: change[1].time or datetime.min.replace(tzinfo=UTC))
-        waiting = self._declared.unconfirmed()
+        changes = [(name, entry) for name, history in self._declared.histories().items() for entry in history]
+        changes.sort(key=lambda change: change[1].time or datetime.min.replace(tzinfo=UTC))
+        unconfirmed = self._declared.unconfirmed()
         return tuple(
             view
-            for name, generation in found[-latest:]
-            for view in generation_views(name, (generation,), current.get(name, 0), waiting)
+            for name, generation in changes[-latest:]
+            for view in generation_views(name, (generation,), current.get(name, 0), unconfirmed)
         )
 
     def past(self, topology: str, generation: int) -> TopologyDocument:
-        """The document of a generation. Raises NotFound, InvalidTopology where it is not valid any more."""
-        found, sources = self._declared.document(topology, generation)
-        return TopologyDocument(topology=found, sources=dict(sources), exact=True)
+        """Return the topology document of an earlier generation.
+
+        Raise NotFound if the generation does not exist, and InvalidTopology if its document is no longer
+        valid.
+        """
+        document, sources = self._declared.document(topology, generation)
+        return TopologyDocument(topology=document, sources=dict(sources), exact=True)
 
     def links(self) -> tuple[LinkView, ...]:
-        """Links of every topology with an end on this host."""
-        last = self._loop.snapshot().last_pass
-        states = Statuses(last)
+        """Return the links of all topologies that have at least one endpoint on this host."""
+        last_pass = self._loop.snapshot().last_pass
+        states = Statuses(last_pass)
         return tuple(view for stored in self._each() for view in link_views(stored, states, self._loop.host))
 
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
-        """everywhere: as of `topologies`."""
+        """Return all tenants. If `everywhere` is set, their status covers all hosts."""
         intent = self._each()
         states = self._statuses(intent, self._elsewhere(intent) if everywhere else None)
         owned = self._owned(*[stored.topology for stored in intent])
-        return tuple(view for name, mine in owned.items() for view in tenant_views(name, mine, states))
+        return tuple(
+            view
+            for name, tenant_objects in owned.items()
+            for view in tenant_views(name, tenant_objects, states)
+        )
 
     def list_views(self, build_views: Callable[[Stored], Iterable[AnyView]]) -> tuple[AnyView, ...]:
-        """Return the views that a function builds from each topology."""
+        """Call `build_views` for each stored topology, and return all resulting API objects."""
         return tuple(view for stored in self._each() for view in build_views(stored))
 
     def list_with_status(
         self, build_views: Callable[[Stored, StatusOf], Iterable[AnyView]], *, everywhere: bool = False
     ) -> tuple[AnyView, ...]:
-        """Return views that have a sync status. If `everywhere` is set, the status covers all hosts."""
+        """Call `build_views` with each topology and a sync status lookup, and return all results.
+
+        If `everywhere` is set, the status covers all hosts.
+        """
         intent = self._each()
         worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
         return tuple(view for stored in intent for view in build_views(stored, worst))
@@ -170,40 +191,42 @@ class DeclaredService:
         return tuple(view for view in views if everywhere or view.host in ("", self._loop.host))
 
     def _elsewhere(self, intent: Collection[Stored]) -> RemoteStates | None:
-        """The state of these topologies on other hosts; None where no other host can be asked."""
+        """Request the topologies' sync status from the other hosts. Return None without peers."""
         if self._part_peers is None:
             return None
         return ask_parts(intent, self._loop.host, self._declared.hosts, self._part_peers)
 
     def _statuses(self, intent: Collection[Stored], elsewhere: RemoteStates | None) -> Statuses:
-        last = self._loop.snapshot().last_pass
+        last_pass = self._loop.snapshot().last_pass
         if elsewhere is None:
-            return Statuses(last)
+            return Statuses(last_pass)
         host = self._loop.host
         entities_here = {
             stored.topology.name: entities_at(stored, host) for stored in intent if stored.hosts - {host}
         }
-        return Statuses(last, elsewhere.entities, entities_here)
+        return Statuses(last_pass, elsewhere.entities, entities_here)
 
     def _views(self, intent: Sequence[Stored], elsewhere: RemoteStates | None) -> tuple[TopologyView, ...]:
-        last = self._loop.snapshot().last_pass
+        last_pass = self._loop.snapshot().last_pass
         states: dict[str, State] = {}
-        if elsewhere is None:  # a topology with no part here is as its hosts reported last
+        # For a topology that does not use this host, show the status that its hosts last reported.
+        if elsewhere is None:
             absent = [stored for stored in intent if not stored.concerns(self._loop.host)]
             reports = self._declared.all_reports() if absent else {}
             for stored in absent:
                 states[stored.topology.name] = reported_status(stored, reports.get(stored.topology.name, {}))
         else:
             for stored in intent:
-                view = topology_view(stored, last)
+                view = topology_view(stored, last_pass)
                 own_state = [(view.status, view.reason)] if stored.concerns(self._loop.host) else []
                 states[view.name] = merged_state(
                     [*own_state, *elsewhere.topologies.get(view.name, {}).values()]
                 )
-        until = {one[:2]: one.until for one in self._declared.unconfirmed()}
-        views = (topology_view(stored, last, states.get(stored.topology.name)) for stored in intent)
+        deadlines = {change[:2]: change.until for change in self._declared.unconfirmed()}
+        views = (topology_view(stored, last_pass, states.get(stored.topology.name)) for stored in intent)
         return tuple(
-            view.model_copy(update={"confirm_by": until.get((view.name, view.generation))}) for view in views
+            view.model_copy(update={"confirm_by": deadlines.get((view.name, view.generation))})
+            for view in views
         )
 
     def _each(self) -> list[Stored]:

@@ -1,4 +1,4 @@
-"""Build the API views of nodes, interfaces and port groups. The module is pure."""
+"""Build the API views of nodes, interfaces and port groups."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from vswitchctl.topology.members import effective
 
 
 def node_hosts(stored: Stored) -> dict[str, str]:
-    """Return the host of each node that is on one host."""
+    """Map each node to its host. Nodes that do not belong to a single host are omitted."""
     return {name: host or stored.home for name, host in placement(stored.topology).items()}
 
 
@@ -102,8 +102,8 @@ def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:
 
 
 def _links_by_end(stored: Stored) -> dict[str, tuple[str, str]]:
-    """Return the name of each end's link, and the other end of that link."""
-    return {end: (link_name(link), other) for link in stored.topology.links for end, other in link.ways}
+    """Map each link endpoint to the name of its link and to the opposite endpoint."""
+    return {end: (link_name(link), peer) for link in stored.topology.links for end, peer in link.ways}
 
 
 def _interface_entities(end: str, links: Mapping[str, tuple[str, str]]) -> list[str]:
@@ -114,14 +114,18 @@ def _interface_entities(end: str, links: Mapping[str, tuple[str, str]]) -> list[
 
 
 def _domain_names(stored: Stored) -> dict[str, str]:
-    """Return the domain of each VM. The node of a joined VM has only the UUID, so the name is looked up."""
+    """Return the libvirt domain name of each VM node.
+
+    If a VM joined a network through libvirt, its node stores only the UUID. The name then comes from the VM's
+    membership record.
+    """
     names = {member.domain: member.domain_name for member in effective(stored.members)}
     nodes = stored.topology.nodes.items()
     return {name: names.get(node.domain, node.domain) for name, node in nodes if isinstance(node, Vm)}
 
 
 def _members_by_end(stored: Stored) -> dict[str, Member]:
-    """Return the member behind each interface that joined its network by name."""
+    """Return the membership record of each interface that joined its network through libvirt."""
     members = {(member.domain, member.mac): member for member in effective(stored.members)}
     return {
         f"{name}:{interface}": members[node.domain, interface]

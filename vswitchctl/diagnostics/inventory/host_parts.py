@@ -1,4 +1,4 @@
-"""State of topologies on all their hosts: each host's daemon gives the state of its part, merged here."""
+"""Collect the sync status of each topology from the daemons of all its hosts, and merge the results."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled
 
 ANSWER_TIMEOUT = scaled(5.0)
-"""Seconds for a reply that costs the other daemon no read of its switch."""
+"""Another daemon has this many seconds to reply to a request that does not involve reading its switch."""
 
 MAX_REASONS = 5
-"""Maximum number of hosts with reasons in the state of a topology."""
+"""The status of a topology lists the reasons of at most this many hosts."""
 
 
 def own_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartView]:
-    """The part that this host has of each topology, after the last pass."""
+    """Yield the sync status of each topology on this host, as of the last reconcile pass."""
     states = Statuses(last)
     for stored in intent:
         if not stored.concerns(host):
@@ -52,9 +52,10 @@ def own_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartV
 
 @dataclass(frozen=True, slots=True)
 class RemoteStates:
-    """The state of topologies on other hosts.
+    """The sync status of topologies on other hosts.
 
-    topologies: name -> host -> state of its part there. entities: those that are not in sync, or not known.
+    `topologies` holds the status by topology name and host. `entities` holds the objects that are not in sync
+    or whose status is unknown.
     """
 
     topologies: Mapping[str, Mapping[str, State]] = field(default_factory=dict)
@@ -64,30 +65,35 @@ class RemoteStates:
 def ask_parts(
     intent: Collection[Stored], host: str, known: Callable[[], Mapping[str, StoredHost]], peers: Peers
 ) -> RemoteStates:
-    """Ask the daemons of all other hosts that have a part of these topologies; none where there are none."""
-    others = {other for stored in intent for other in stored.hosts} - {host}
-    if not others:
+    """Request the sync status of the given topologies from every other host that they use."""
+    peer_hosts = {peer for stored in intent for peer in stored.hosts} - {host}
+    if not peer_hosts:
         return RemoteStates()
-    connected = others & known().keys()
+    connected = peer_hosts & known().keys()
     names = {stored.topology.name for stored in intent}
     query = (("topology", names.pop()),) if len(names) == 1 else ()
     replies = peers.ask_all(Question(f"{API}/topologies:parts", query, seconds=ANSWER_TIMEOUT), connected)
-    parts = {other: _parts(other, replies[other]) for other in sorted(connected)}
+    parts = {peer: _parts(peer, replies[peer]) for peer in sorted(connected)}
     topologies: dict[str, dict[str, State]] = {}
     entities: dict[Owner, State] = {}
     for stored in intent:
         name = stored.topology.name
-        for other in sorted(stored.hosts - {host}):
-            state, entity_states = _state(stored, other, parts.get(other))
-            topologies.setdefault(name, {})[other] = state
-            for entity, its in entity_states:
+        for peer in sorted(stored.hosts - {host}):
+            state, entity_states = _state(stored, peer, parts.get(peer))
+            topologies.setdefault(name, {})[peer] = state
+            for entity, entity_state in entity_states:
                 owner = Owner(name, entity)
-                entities[owner] = worst_state([entities[owner], its]) if owner in entities else its
+                entities[owner] = (
+                    worst_state([entities[owner], entity_state]) if owner in entities else entity_state
+                )
     return RemoteStates(topologies, entities)
 
 
 def _parts(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | str:
-    """By topology, or why they are not known. The reason has no address: tenants read it."""
+    """Parse a host's reply into the status of each topology, or return an error message.
+
+    The message omits the host's address, because tenants can read the message.
+    """
     try:
         views = [PartView.model_validate_json(line) for line in reply.result().lines()]
     except Unreachable:
@@ -103,7 +109,10 @@ def _parts(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | str:
 def _state(
     stored: Stored, host: str, parts: Mapping[str, PartView] | str | None
 ) -> tuple[State, Iterable[tuple[str, State]]]:
-    """Of a part as a whole, and of its entities that are not in sync. parts: None of a host never seen."""
+    """Return a topology's status on one host, and the status of each object that is not in sync.
+
+    `parts` is the host's parsed reply, an error message, or None if the host has never connected.
+    """
     if parts is None:
         state_of_part = (
             Status.PENDING,
@@ -128,12 +137,15 @@ def _state(
 
 
 def merged_state(states: Iterable[State]) -> State:
-    """The worst of a topology's parts, with the reasons of all that are not in sync, the worst first."""
-    troubles = [state for state in states if state[0] is not Status.IN_SYNC]
+    """Merge the statuses of a topology's hosts into the worst status and a combined reason.
+
+    The combined reason lists the hosts that are not in sync, with the worst host first.
+    """
+    unsynced = [state for state in states if state[0] is not Status.IN_SYNC]
     ordered = list[State]()
-    while troubles:
-        ordered.append(worst_state(troubles))
-        troubles.remove(ordered[-1])
+    while unsynced:
+        ordered.append(worst_state(unsynced))
+        unsynced.remove(ordered[-1])
     if not ordered:
         return Status.IN_SYNC, ""
     reasons = [reason for _, reason in ordered if reason]

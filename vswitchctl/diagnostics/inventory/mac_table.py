@@ -27,18 +27,24 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.paths import Wires, wires
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
-"""Those that switches fill with what `macs`, `doctor` and events report: read in one."""
+"""The switch records learned MAC addresses, refused MAC addresses and BPDUs in these OpenFlow tables.
+
+The tables are read together for the `macs` command, `doctor` and events.
+"""
 
 _MAC = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}")
 _PORT = re.compile(rf"load:(0x[0-9a-f]+)->{OUT_PORT.field.name}\[")
 
 
 Leases = Mapping[VifKey, Addresses]
-"""IP addresses of NICs that libvirt knows, by their domains' UUIDs or names."""
+"""This type maps a NIC (domain UUID or name, and MAC address) to the IP addresses that libvirt reports."""
 
 
 class Macs:
-    """MACs of one moment. Raises NotFound and UserError where the query names what is not there."""
+    """Builds the MAC table entries that match one query.
+
+    The constructor raises NotFound or UserError if the query has an unknown name or an invalid MAC address.
+    """
 
     def __init__(self, names: HostNames, query: MacQuery) -> None:
         self._names = names
@@ -50,12 +56,12 @@ class Macs:
         for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
             if text is not None:
                 find(text)
-        stored = names.intent.values() if query.topology is None else (names.topology(query.topology),)
-        self._stored = tuple(stored)
+        topologies = names.intent.values() if query.topology is None else (names.topology(query.topology),)
+        self._stored = tuple(topologies)
         self._linux = {
-            name: one
-            for one in self._stored
-            for name, node in one.topology.nodes.items()
+            name: stored
+            for stored in self._stored
+            for name, node in stored.topology.nodes.items()
             if isinstance(node, LinuxBridge)
         }
         if query.bridge is not None and query.bridge not in self._linux:
@@ -72,10 +78,10 @@ class Macs:
 
     @property
     def bridges(self) -> tuple[str, ...]:
-        """Bridges to read learned MACs from."""
+        """Return the bridges whose learned MAC addresses the query needs."""
         if self._query.kind == "declared":
             return ()
-        topologies = {one.topology.name for one in self._stored}
+        topologies = {stored.topology.name for stored in self._stored}
         return tuple(
             name
             for name, spec in sorted(self._names.bridges.items())
@@ -83,19 +89,22 @@ class Macs:
         )
 
     def declared(self, leases: Leases) -> Iterator[MacView]:
-        """Of interfaces, where they are attached, and of gateways, which are on every bridge."""
+        """Yield the MAC addresses that the topologies declare for local interfaces and gateways.
+
+        A gateway entry names no bridge, because a gateway exists on every bridge.
+        """
         if self._query.kind not in (None, "declared"):
             return
-        for one in self._stored:
-            links, here = wires(one.topology), self._names.here[one.topology.name]
-            for end, interface in one.topology.endpoints().items():
-                if split_end(end)[0] not in here:
+        for stored in self._stored:
+            links, local_nodes = wires(stored.topology), self._names.here[stored.topology.name]
+            for end, interface in stored.topology.endpoints().items():
+                if split_end(end)[0] not in local_nodes:
                     continue
-                view = self._endpoint(one, links, end, interface, leases)
+                view = self._endpoint(stored, links, end, interface, leases)
                 if self._wanted(view):
                     yield view
-            if here:
-                yield from filter(self._wanted, _gateways(one))
+            if local_nodes:
+                yield from filter(self._wanted, _gateways(stored))
 
     def _endpoint(
         self, stored: Stored, links: Wires, end: str, interface: Interface, leases: Leases
@@ -112,7 +121,7 @@ class Macs:
         )  # fmt: skip
 
     def learned(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[MacView]:
-        """From a bridge's flows in TABLES."""
+        """Yield the learned and refused MAC addresses in a bridge's flows that match the query."""
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
@@ -125,7 +134,7 @@ class Macs:
     def _learned(
         self, stored: Stored, tags: Mapping[int, str], bridge: str, flow: CountedFlow
     ) -> MacView | None:
-        """None where the flow is not a MAC that ours have learned."""
+        """Decode a flow into a MAC table entry. Return None if the flow records no MAC address."""
         if table_id(flow.key) not in TABLES:
             return None
         decoded = describe(Flow(flow.key, flow.value))
@@ -136,17 +145,19 @@ class Macs:
         network = tags.get(_number(match.get(NETWORK.field.name, "")))
         if port is None or network is None or not _MAC.fullmatch(mac):
             return None
-        number = int(port[1], 16)
-        behind = self._names.behind.get((bridge, number), "")
-        if stored.topology.interface(behind) and stored.topology.endpoint_mac(behind) == mac:
-            return None  # its own port: announced after a migration, or refused for what else a frame had
-        owner = self._names.port_owners.get((bridge, number))
+        ofport = int(port[1], 16)
+        neighbour = self._names.behind.get((bridge, ofport), "")
+        if stored.topology.interface(neighbour) and stored.topology.endpoint_mac(neighbour) == mac:
+            # Skip a declared MAC address on its own port. The switch records such an address after a
+            # migration, or if it refused a frame because of another header field.
+            return None
+        owner = self._names.port_owners.get((bridge, ofport))
         entity = "" if owner is None else owner.entity
         return MacView(
             topology=stored.topology.name, tenant=stored.topology.networks[network].tenant, network=network,
             mac=mac, kind="refused" if refused else "learned", bridge=bridge,
-            port=behind, device=self._devices.get((bridge, number), ""),
-            ofport=number, entity=entity, age=round(flow.seconds, 3), ageing=decoded.hard_timeout or None,
+            port=neighbour, device=self._devices.get((bridge, ofport), ""),
+            ofport=ofport, entity=entity, age=round(flow.seconds, 3), ageing=decoded.hard_timeout or None,
             source=stored.sources.get(entity),
         )  # fmt: skip
 
@@ -161,12 +172,12 @@ class Macs:
 
 
 def _named(text: str | None, topology: str, name: str) -> bool:
-    """By NAME, or by TOPOLOGY/NAME."""
+    """Check whether a filter of the form NAME or TOPOLOGY/NAME matches. None matches every name."""
     return text is None or text in (name, f"{topology}/{name}")
 
 
 def _number(text: str) -> int:
-    """Of '0x2/0xffff', or '2'; -1 where it is none."""
+    """Parse a match value such as '0x2/0xffff' or '2'. Return -1 if the text is not a number."""
     value = text.partition("/")[0]
     try:
         return int(value, 0)
@@ -202,9 +213,10 @@ def mac_views(
     read: Callable[[str], Iterable[CountedFlow]],
     leases: Callable[[], Leases],
 ) -> tuple[MacView, ...]:
-    """By topology, network, MAC, kind and bridge. Raises as Macs, and as `read`.
+    """Return the matching MAC table entries, sorted by topology, network, MAC, kind and bridge.
 
-    read: a bridge's flows of TABLES. leases: asked only where declared MACs are wanted.
+    `read` returns the learned flows of a bridge, and its errors propagate. `leases` is called only if the
+    query includes declared MAC addresses. An invalid query raises NotFound or UserError.
     """
     macs = Macs(names, query)
     views = list(macs.declared(leases() if query.kind in (None, "declared") else {}))
@@ -222,7 +234,10 @@ class MacTableService:
         self.learned_flows = FlowReads(self._read_learned, flows.moment)
 
     def macs(self, query: MacQuery) -> tuple[MacView, ...]:
-        """The MAC table (FDB) of the switches. Raises NotFound, UserError, Unreachable."""
+        """Return the MAC table (FDB) entries that match a query.
+
+        Raise NotFound or UserError for an invalid query, and Unreachable if a switch does not reply.
+        """
         names = self._flows.names()
         return mac_views(names, query, self.learned_flows, lambda: self._leases(names))
 
@@ -230,7 +245,10 @@ class MacTableService:
         return self._loop.at(bridge).openflow.dump_tables(bridge, TABLES)
 
     def _leases(self, names: HostNames) -> Mapping[VifKey, Addresses]:
-        """By names of domains, and by UUIDs; libvirt is asked only where an address may be missing."""
+        """Return the IP addresses that libvirt knows for each NIC, by domain name and by UUID.
+
+        libvirt is queried only if a VM interface has no IP address in its topology.
+        """
         domains = self._loop.domains
         if domains is None or not any(
             _has_unaddressed(stored.topology.nodes) for stored in names.intent.values()

@@ -1,4 +1,4 @@
-"""The network map: nodes on their current hosts, and links, each with its worst status. Pure."""
+"""Build the network map, which shows the nodes on their current hosts, the links and their status."""
 
 from __future__ import annotations
 
@@ -16,15 +16,18 @@ from vswitchctl.topology.graph.physical_lans import lans_of, networks_of
 from vswitchctl.topology.queries.routing import router_of
 
 MAX_NAMED_VLANS = 3
-"""The name of an undeclared LAN lists at most this many VLAN tags."""
+"""The generated name of a LAN in the network map lists at most this many VLAN tags."""
 
 
 def network_map(details: Iterable[TopologyDetail], host: str) -> NetworkMap:
-    """host: the one that answers, where topologies are that name no hosts."""
+    """Build the network map of the given topologies.
+
+    `host` is the host that serves the request. Topologies that name no hosts are shown on that host.
+    """
     nodes: list[MapNode] = []
     links: list[MapLink] = []
     for detail in details:
-        states = {one.entity: one for one in detail.entities}
+        states = {status.entity: status for status in detail.entities}
         nodes += _nodes(detail, states, host)
         links += _links(detail, states)
         topology = detail.document
@@ -42,7 +45,7 @@ def _nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str
     places, routers = placement(topology), router_of(topology)
     for name, node in topology.nodes.items():
         interfaces = node.interfaces if isinstance(node, EndpointNode) else {}
-        networks = {one.network: None for one in interfaces.values()}
+        networks = {interface.network: None for interface in interfaces.values()}
         if isinstance(node, LinuxBridge | Uplink) and node.network:
             networks = {node.network: None}
         ends = tuple(f"{name}:{interface}" for interface in interfaces)
@@ -55,9 +58,9 @@ def _nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str
             host=places[name] or host if name in places else "",
             tenant=getattr(node, "tenant", ""),
             networks=tuple(networks),
-            addresses=tuple(ip.partition("/")[0] for one in interfaces.values() for ip in one.ip),
+            addresses=tuple(ip.partition("/")[0] for interface in interfaces.values() for ip in interface.ip),
             macs=tuple(map(topology.endpoint_mac, ends)),
-            acls=tuple(dict.fromkeys(acl for one in interfaces.values() for acl in one.acls)),
+            acls=tuple(dict.fromkeys(acl for interface in interfaces.values() for acl in interface.acls)),
             interfaces=ends,
             attachments=tuple(
                 MapInterface(end=end, network=interface.network, router=routers.get(interface.network, ""))
@@ -91,9 +94,9 @@ def _declared_lans(topology: Topology) -> dict[str, list[str]]:
 
 
 def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
-    """Return the uplinks of each LAN that exists only because several hosts use the same VLAN tag.
+    """Return the uplinks of each implicit LAN, which arises if several hosts use the same VLAN tag.
 
-    The name of such a LAN contains a space, so no node can have the same name.
+    The generated name of such a LAN contains a space, so it cannot clash with the name of a node.
     """
     uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
     switches: dict[str, dict[str, str]] = defaultdict(dict)
@@ -128,5 +131,10 @@ def _lan_links(
 
 
 def _worst(states: Mapping[str, EntityStatus], entities: Iterable[str]) -> tuple[Status, str]:
-    """Of those that have a status: what is on no host that answers has none."""
-    return worst_state((states[one].status, states[one].reason) for one in entities if one in states)
+    """Return the worst sync status among the given objects, with its reason.
+
+    Objects for which no host has reported a status are ignored.
+    """
+    return worst_state(
+        (states[entity].status, states[entity].reason) for entity in entities if entity in states
+    )

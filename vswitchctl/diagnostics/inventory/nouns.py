@@ -14,11 +14,11 @@ from vswitchctl.model.views.entities import GenerationView, NetworkView
 from vswitchctl.topology.queries.dhcp import domain_of
 
 StatusOf = Callable[[Iterable[Owner]], tuple[Status, str]]
-"""The worst status of some entities, with its reason."""
+"""A `StatusOf` function returns the worst sync status among the given objects, with its reason."""
 
 
 def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
-    """Every network, in the order of the file."""
+    """Yield the API view of every network, in the order of the topology file."""
     topology = stored.topology
     ends: dict[str, list[str]] = defaultdict(list)
     for end, interface in topology.endpoints().items():
@@ -34,13 +34,13 @@ def network_views(stored: Stored, worst: StatusOf) -> Iterator[NetworkView]:
             **declared_fields(stored, "networks", name, network), tenant=network.tenant,
             tag=stored.tags[name], subnets=network.subnets, gateway=network.gateway, mtu=network.mtu,
             endpoints=len(ends[name]),
-            routers=tuple(one for one, router in topology.routers.items() if name in router.networks),
+            routers=tuple(router for router, spec in topology.routers.items() if name in spec.networks),
             dhcp=domain_of(name, network) if network.dhcp is not None else "", status=status, reason=reason,
         )  # fmt: skip
 
 
 def host_labels(topologies: Iterable[Topology]) -> dict[str, dict[str, str]]:
-    """Host -> its labels by all topologies; where they disagree, all values."""
+    """Return each host's labels from all topologies. Conflicting values are joined with 'or'."""
     labels_by_host: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
     for topology in topologies:
         for host, declared in topology.hosts.items():
@@ -55,18 +55,22 @@ def host_labels(topologies: Iterable[Topology]) -> dict[str, dict[str, str]]:
 def generation_views(
     topology: str, generations: Iterable[Generation], current: int, waiting: Iterable[Unconfirmed] = ()
 ) -> Iterator[GenerationView]:
-    """current: the stored generation, 0 where none is. waiting: what awaits its confirmation."""
-    until = {entry.generation: entry.until for entry in waiting if entry[:2] == (topology, current)}
+    """Yield the API view of each generation of a topology.
+
+    `current` is the current generation number, or 0 if the topology is not stored. `waiting` lists the
+    changes that the user has not confirmed yet.
+    """
+    deadlines = {entry.generation: entry.until for entry in waiting if entry[:2] == (topology, current)}
     for entry in generations:
         yield GenerationView(
             topology=topology, generation=entry.number, time=entry.time, kind=entry.kind,
             summary=entry.summary, host=entry.host, by=entry.by, current=entry.number == current,
-            confirm_by=until.get(entry.number),
+            confirm_by=deadlines.get(entry.number),
         )  # fmt: skip
 
 
 def declared_fields(stored: Stored, section: str, name: str, value: Any) -> dict[str, Any]:
-    """Return the fields that every DeclaredView has."""
+    """Return the fields that the API views of all declared objects share (see DeclaredView)."""
     entity = f"{section}/{name}"
     return {
         "topology": stored.topology.name,

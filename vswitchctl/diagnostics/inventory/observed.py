@@ -19,11 +19,17 @@ from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
 from vswitchctl.reconcile.handle import LoopHandle
 
 PASS_TIMEOUT = 0.2
-"""The state of a host waits this many seconds for the running pass, which may itself wait for the switch."""
+"""A query for the host's state waits this many seconds for the current reconcile pass to end.
+
+The wait is limited, because the pass may be blocked by a switch that does not reply.
+"""
 
 
 class ObservedService(DeclaredService):
-    """Thread-safe: reads of the switch hold the loop's lock."""
+    """Serves queries about this host, its bridges and its ports.
+
+    The class is thread-safe, because it holds the reconcile loop's lock while it reads the switch.
+    """
 
     def __init__(
         self,
@@ -34,9 +40,10 @@ class ObservedService(DeclaredService):
         peers: Peers | None = None,
         problems: Callable[[], tuple[str, ...]] = tuple,
     ) -> None:
-        """here: the topologies that this host has a part in, where others may be missing.
+        """Create the service for one host.
 
-        problems: sentences about servers of this host that keep ending, and its damaged database member.
+        `here` is a database that contains at least the topologies of this host. `problems` returns messages
+        about local servers that keep exiting and about a damaged local database member.
         """
         super().__init__(store, loop, peers)
         self._host = host
@@ -44,14 +51,16 @@ class ObservedService(DeclaredService):
         self._problems = problems
 
     def hosts(self) -> tuple[HostView, ...]:
-        """The state of this host."""
-        last = self._loop.snapshot().last_pass
-        failed = [name for name, outcome in last.outcomes.items() if not outcome.verified]
-        status = Status.STALE if last.stale else Status.FAILED if failed else Status.IN_SYNC
-        reason = last.stale or (f"number of topologies that are not in sync: {len(failed)}" if failed else "")
+        """Return the state of this host as a tuple with one item."""
+        last_pass = self._loop.snapshot().last_pass
+        failed = [name for name, outcome in last_pass.outcomes.items() if not outcome.verified]
+        status = Status.STALE if last_pass.stale else Status.FAILED if failed else Status.IN_SYNC
+        reason = last_pass.stale or (
+            f"number of topologies that are not in sync: {len(failed)}" if failed else ""
+        )
         datapath, version = "", ""
         try:
-            ovs = self._read_switch(last.ovs)
+            ovs = self._read_switch(last_pass.ovs)
             datapath = "system" if self._loop.preview.system_datapath(ovs) else "netdev"
             version = self._loop.ovs.version
         except RetryableError as error:
@@ -65,26 +74,30 @@ class ObservedService(DeclaredService):
                 problems=problems,
                 version=vswitchctl.__version__,
                 applied={
-                    name: outcome.generation for name, outcome in last.outcomes.items() if outcome.verified
+                    name: outcome.generation
+                    for name, outcome in last_pass.outcomes.items()
+                    if outcome.verified
                 },
                 datapath=datapath,
                 ovs_version=version,
-                topologies=sum(
-                    stored_host.concerns(self._host) for stored_host in self._here.read().values()
-                ),
-                flows=sum(len(table) for table in last.desired.flows.values()),
-                last_sync_seconds=last.seconds,
+                topologies=sum(stored.concerns(self._host) for stored in self._here.read().values()),
+                flows=sum(len(table) for table in last_pass.desired.flows.values()),
+                last_sync_seconds=last_pass.seconds,
                 libvirt="" if self._loop.domains is None else self._loop.domains.transport,
             ),
         )
 
     def _read_switch(self, last_state: ObservedOvs | None) -> ObservedOvs:
-        """Read the switch's database, or return its last state if a pass is waiting for the switch."""
+        """Read the Open vSwitch database, or return `last_state` if the reconcile loop stays busy."""
         with self._loop.try_pause(-1 if last_state is None else PASS_TIMEOUT) as is_paused:
             return self._loop.ovs.read() if is_paused or last_state is None else last_state
 
     def forget_host(self, name: str) -> None:
-        """Forget a host that is gone. Raises NotFound, Conflict where it answers or a topology is there."""
+        """Delete the record of a host that no longer exists.
+
+        Raise NotFound if the host is unknown. Raise Conflict if its daemon still replies or a topology still
+        uses the host.
+        """
         if name == self._host or self._answers(name):
             raise Conflict(
                 f"cannot forget host '{name}', because its daemon still replies",
@@ -93,22 +106,22 @@ class ObservedService(DeclaredService):
         self._declared.forget_host(name)
 
     def _answers(self, host: str) -> bool:
-        """Whether a host's daemon answers. Raises NotFound."""
+        """Check whether a host's daemon replies. Raise NotFound if the host is unknown."""
         return self._part_peers is not None and is_daemon_running(self._part_peers, host, ANSWER_TIMEOUT)
 
     def bridges(self) -> tuple[BridgeView, ...]:
-        """Bridges of topologies on this host."""
-        last = self._loop.snapshot().last_pass
-        states = Statuses(last)
-        ports = Counter(key.bridge for key in last.desired.ovs.ports)
+        """Return the Open vSwitch bridges and Linux bridges that the topologies have on this host."""
+        last_pass = self._loop.snapshot().last_pass
+        states = Statuses(last_pass)
+        ports = Counter(key.bridge for key in last_pass.desired.ovs.ports)
         masters = Counter(
             end.master
-            for veth in last.desired.netlink.veths.values()
+            for veth in last_pass.desired.netlink.veths.values()
             for end in (veth.a, veth.b)
             if end.master
         )
         views = []
-        for name, bridge in sorted(last.desired.ovs.bridges.items()):
+        for name, bridge in sorted(last_pass.desired.ovs.bridges.items()):
             status, reason = states.of(bridge.owner)
             flows, foreign = self._flow_counts(name)
             views.append(
@@ -117,8 +130,8 @@ class ObservedService(DeclaredService):
                     ports=ports[name], flows=flows, foreign_flows=foreign, status=status, reason=reason,
                 )
             )  # fmt: skip
-        for name, linux in sorted(last.desired.netlink.linux_bridges.items()):
-            if linux.owner.entity.startswith("links/"):  # a part of the link
+        for name, linux in sorted(last_pass.desired.netlink.linux_bridges.items()):
+            if linux.owner.entity.startswith("links/"):  # Skip a Linux bridge that only implements a link.
                 continue
             status, reason = states.of(linux.owner)
             views.append(
@@ -131,27 +144,27 @@ class ObservedService(DeclaredService):
 
     def _flow_counts(self, bridge: str) -> tuple[int, int]:
         try:
-            read = self._loop.at(bridge).flows(bridge)
+            flows = self._loop.at(bridge).flows(bridge)
         except RetryableError:
             return 0, 0
-        return len(read.owned), len(read.foreign)
+        return len(flows.owned), len(flows.foreign)
 
     def ports(self) -> tuple[PortView, ...]:
-        """Ports of these bridges."""
-        last = self._loop.snapshot().last_pass
-        states = Statuses(last)
-        bonds = {} if last.ovs is None else last.ovs.bonds
+        """Return the ports of the managed Open vSwitch bridges on this host."""
+        last_pass = self._loop.snapshot().last_pass
+        states = Statuses(last_pass)
+        bonds = {} if last_pass.ovs is None else last_pass.ovs.bonds
         with self._loop.paused():
             ofports = self._loop.ofports()
         views = []
-        for key, port in sorted(last.desired.ovs.ports.items()):
+        for key, port in sorted(last_pass.desired.ovs.ports.items()):
             status, reason = states.of(port.owner)
             views.append(
                 PortView(
                     bridge=key.bridge, name=key.name, ofport=ofports.get(key),
                     type="bond" if port.bond is not None else port.type or "system",
                     members=bonds[key].text if key in bonds else "",
-                    towards=last.desired.towards.get(key, ""), topology=port.owner.topology,
+                    towards=last_pass.desired.towards.get(key, ""), topology=port.owner.topology,
                     entity=port.owner.entity, status=status, reason=reason,
                 )
             )  # fmt: skip

@@ -1,6 +1,6 @@
-"""List the protections that work outside the OpenFlow tables, as the kernel has them now.
+"""Report the kernel settings, such as tc filters, that protect a host from its endpoints.
 
-`doctor` and `verify` both read this list.
+These protections work outside the OpenFlow tables. `doctor` and `verify` both use this report.
 """
 
 from __future__ import annotations
@@ -36,14 +36,20 @@ UPLINK_REMEDY = (
 
 
 class ProtectionService:
-    """Reads the protections of this host. Any thread may use it, and it does not wait for the loop."""
+    """Reads the state of the filters that protect this host from its endpoints.
+
+    The class is thread-safe and does not wait for the reconcile loop.
+    """
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
         self._read_intent = read_intent
         self._loop = loop
 
     def views(self) -> tuple[ProtectionView, ...]:
-        """Return this host's protections, and the places that cannot be protected. Raises ApplyError."""
+        """Return the protection status of this host's devices, DHCP services, uplinks and VM NICs.
+
+        Raise ApplyError if the kernel's state cannot be read.
+        """
         loop = self._loop
         netlink, filters = loop.netlink.read(), loop.read_protections()
         domains = ObservedDomains() if loop.domains is None else loop.domains.read()
@@ -57,7 +63,7 @@ class ProtectionService:
 
 
 def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView]:
-    """Describe the filter of each device that receives frames from endpoints."""
+    """Yield the status of the tc filter on each device that receives frames from endpoints."""
     for owner, device, problem, exposed in filters:
         yield ProtectionView(
             topology=owner.topology,
@@ -105,11 +111,11 @@ def _service_problem(namespace: str) -> str:
 def _uplink_views(
     local: Topology, desired: DesiredState, devices: Mapping[str, Device], filtered: Set[str]
 ) -> Iterator[ProtectionView]:
-    """Describe the uplinks that lead to the host's IP stack."""
+    """Report the uplinks through which frames can reach the host's IP stack."""
     on_shared_lan = {
         end for topology, *ends in desired.lan_uplinks.values() if topology == local.name for end in ends
     }
-    for name, bridge in (way for link in local.links for way in link.ways):
+    for name, bridge in (link_ends for link in local.links for link_ends in link.ways):
         uplink, spec = local.nodes.get(name), desired.ovs.bridges.get(bridge)
         if not isinstance(uplink, Uplink) or spec is None:
             continue
@@ -153,14 +159,14 @@ def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[Protection
     }
     own_bridges = {name for name, node in local.nodes.items() if _is_own_linux_bridge(node)}
     own_networks = {network.name for network in domains.networks if is_ours(network.uuid)}
-    for end, bridge in (way for link in local.links for way in link.ways) if nics else ():
+    for end, bridge in (link_ends for link in local.links for link_ends in link.ways) if nics else ():
         name, mac = split_end(end)
         vm, target = local.nodes.get(name), local.nodes.get(bridge)
         nic = nics.get((vm.domain, mac)) if isinstance(vm, Vm) else None
         if nic is None or not (isinstance(target, Bridge) or bridge in own_bridges):
             continue
-        place = _first_place(nic, own_bridges, own_networks)
-        if place:
+        exposure = _first_place(nic, own_bridges, own_networks)
+        if exposure:
             yield ProtectionView(
                 topology=local.name,
                 entity=f"interfaces/{end}",
@@ -169,7 +175,7 @@ def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[Protection
                 status="assumed",
                 reason=(
                     "the host is briefly unprotected each time the VM starts. The VM can reach the "
-                    f"host until the daemon connects NIC {end}, because {place}"
+                    f"host until the daemon connects NIC {end}, because {exposure}"
                 ),
                 remedy="" if nic.type == "ethernet" else NIC_REMEDY,
             )

@@ -1,4 +1,8 @@
-"""Views of tenants. What each owns is worked out once for a document; statuses are those of the last pass."""
+"""Build the API views of tenants.
+
+The objects of each tenant are computed once for each topology document. Their sync status comes from the last
+reconcile pass.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from vswitchctl.model.views.inventory import TenantView
 
 @dataclass
 class Owned:
-    """What a tenant has of a topology."""
+    """The networks, endpoints and links that belong to one tenant in a topology."""
 
     networks: list[str] = field(default_factory=list)
     namespaces: list[str] = field(default_factory=list)
@@ -27,45 +31,54 @@ class Owned:
 
 
 def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, Owned]]:
-    """Topology -> tenant -> what it has there."""
+    """Return the objects that each tenant owns, by topology name and tenant name."""
     return {topology.name: _owned(topology) for topology in topologies}
 
 
 def layouts(*topologies: Topology) -> Iterator[object]:
-    """All that `owned_by_tenants` reads: a change of policy keeps these objects."""
-    for one in topologies:
-        yield from (intern(one.name), one.tenants, one.networks, one.nodes, one.links)
+    """Yield the topology fields that `owned_by_tenants` reads, for use as its cache key.
+
+    A change that affects only policies leaves these fields identical, so the cache stays valid.
+    """
+    for topology in topologies:
+        yield from (
+            intern(topology.name),
+            topology.tenants,
+            topology.networks,
+            topology.nodes,
+            topology.links,
+        )
 
 
 def _owned(topology: Topology) -> dict[str, Owned]:
-    """One look at each part of the topology."""
+    """Group the networks, endpoints and links of a topology by tenant."""
     owned = {tenant: Owned() for tenant in topology.tenants}
-    of_network = {name: owned[network.tenant] for name, network in topology.networks.items()}
-    for name, mine in of_network.items():
-        mine.networks.append(name)
+    by_network = {name: owned[network.tenant] for name, network in topology.networks.items()}
+    for name, objects in by_network.items():
+        objects.networks.append(name)
     for name, node in topology.nodes.items():
         if isinstance(node, EndpointNode):
             owned[node.tenant].namespaces.append(name)
-    of_end = {end: of_network[interface.network] for end, interface in topology.endpoints().items()}
-    for mine in of_end.values():
-        mine.endpoints += 1
+    by_endpoint = {end: by_network[interface.network] for end, interface in topology.endpoints().items()}
+    for objects in by_endpoint.values():
+        objects.endpoints += 1
     for link in topology.links:
-        for mine in {
-            id(tenant_of_end): tenant_of_end for end in link.ends if (tenant_of_end := of_end.get(end))
+        for objects in {
+            id(tenant_of_end): tenant_of_end for end in link.ends if (tenant_of_end := by_endpoint.get(end))
         }.values():
-            mine.links.append(link_name(link))
+            objects.links.append(link_name(link))
     return owned
 
 
 def tenant_views(topology: str, owned: Mapping[str, Owned], states: Statuses) -> Iterator[TenantView]:
-    """Every tenant of a topology."""
+    """Yield the API view of every tenant in a topology."""
     uncertain = states.uncertain(topology)
-    for tenant, mine in owned.items():
-        entities = mine.entities() if uncertain is None or uncertain else ()
+    for tenant, objects in owned.items():
+        entities = objects.entities() if uncertain is None or uncertain else ()
         status, reason = states.worst(
             Owner(topology, entity) for entity in entities if uncertain is None or entity in uncertain
         )
         yield TenantView(
-            topology=topology, name=tenant, networks=tuple(mine.networks),
-            namespaces=tuple(mine.namespaces), endpoints=mine.endpoints, status=status, reason=reason,
+            topology=topology, name=tenant, networks=tuple(objects.networks),
+            namespaces=tuple(objects.namespaces), endpoints=objects.endpoints, status=status, reason=reason,
         )  # fmt: skip

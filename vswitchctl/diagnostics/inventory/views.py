@@ -1,4 +1,4 @@
-"""API views and statuses of topologies and links, and of planned changes. Pure."""
+"""Build the API views and the sync status of topologies, links and planned changes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.passes import Outcome, Pass
 
 State = tuple[Status, str]
-"""A status, and its reason."""
+"""A `State` is a sync status together with the text that explains the status."""
 
 WORST_FIRST = (
     Status.STALE, Status.FAILED, Status.APPLYING, Status.PENDING, Status.BYPASSES, Status.IN_SYNC,
@@ -35,16 +35,16 @@ WORST_FIRST = (
 
 
 WHOLE = frozenset({Status.STALE, Status.APPLYING})
-"""States of a host's part of a topology that say nothing of its single entities."""
+"""These statuses apply to a whole topology on a host, and give no information about individual objects."""
 
 
 def worst_state(states: Iterable[State]) -> State:
-    """The first of those with the worst status; in sync where there are none."""
+    """Return the first state that has the worst status, or 'in sync' if `states` is empty."""
     return min(states, key=lambda state: WORST_FIRST.index(state[0]), default=(Status.IN_SYNC, ""))
 
 
 class Statuses:
-    """Status and reason of entities after a pass."""
+    """Looks up the sync status of topology objects after a reconcile pass."""
 
     def __init__(
         self,
@@ -52,9 +52,10 @@ class Statuses:
         elsewhere: Mapping[Owner, State] | None = None,
         here: Mapping[str, Collection[str]] | None = None,
     ) -> None:
-        """elsewhere: entities that are not in sync on other hosts.
+        """Combine the last reconcile pass with the status that other hosts report.
 
-        here: the entities on this host, of each topology that other hosts have a part of, too.
+        `elsewhere` holds the objects that are not in sync on other hosts. `here` lists this host's objects
+        for each topology that also uses other hosts.
         """
         self._last = last
         self._elsewhere = elsewhere or {}
@@ -94,7 +95,7 @@ class Statuses:
         )
 
     def uncertain(self, topology: str) -> AbstractSet[str] | None:
-        """The entities of a topology that may be other than in sync; None where all may be."""
+        """Return the objects of a topology that may be out of sync, or None if any object may be."""
         outcome = self._last.outcomes.get(topology)
         if self._last.stale or outcome is None or whole_topology(topology) in outcome.failures:
             return None
@@ -106,7 +107,10 @@ class Statuses:
 
 
 def topology_view(stored: Stored, last: Pass, reported: tuple[Status, str] | None = None) -> TopologyView:
-    """reported: its status and reason, where other hosts report them."""
+    """Build the API view of a topology.
+
+    `reported` is a status that includes the reports of other hosts. If given, it overrides the local status.
+    """
     topology = stored.topology
     outcome = last.outcomes.get(topology.name)
     status, reason = reported or _topology_status(stored, outcome, last.stale)
@@ -137,7 +141,7 @@ def _topology_status(stored: Stored, outcome: Outcome | None, stale: str) -> tup
 
 
 def reported_status(stored: Stored, reports: Mapping[str, Report]) -> tuple[Status, str]:
-    """Status of a topology that only other hosts have: the worst that one of them reports."""
+    """Return the status of a topology that runs only on other hosts, based on their reports."""
     reports_by_host = {host: reports.get(host) for host in sorted(stored.hosts)}
     for host, report in reports_by_host.items():
         if report is None or report.generation < stored.generation:
@@ -155,8 +159,8 @@ def reported_status(stored: Stored, reports: Mapping[str, Report]) -> tuple[Stat
 
 
 def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView]:
-    """Links with an end on this host."""
-    topology, here = stored.topology, nodes_at(stored, host)
+    """Yield the API view of each link that has an endpoint on this host."""
+    topology, local_nodes = stored.topology, nodes_at(stored, host)
     facts = Facts(host=host)
     wiring = compile_wiring(topology, facts, stored.home)
     devices: dict[str, list[str]] = defaultdict(list)
@@ -165,11 +169,11 @@ def link_views(stored: Stored, states: Statuses, host: str) -> Iterable[LinkView
     for key, port in wiring.ovs.ports.items():
         if key.name not in devices[port.owner.entity]:
             devices[port.owner.entity].append(key.name)
-    for at, key in wiring.bonds.items():
+    for attachment, key in wiring.bonds.items():
         members = wiring.ovs.ports[key].devices(key.name)
-        devices[wiring.ovs.ports[wiring.ports[at]].owner.entity] = list(members)
+        devices[wiring.ovs.ports[wiring.ports[attachment]].owner.entity] = list(members)
     for link in topology.links:
-        if here.isdisjoint(split_end(end)[0] for end in link.ends):
+        if local_nodes.isdisjoint(split_end(end)[0] for end in link.ends):
             continue
         entity = f"links/{link_name(link)}"
         status, reason = states.of(Owner(topology.name, entity))
@@ -226,7 +230,11 @@ def flow_changes(
 def meter_changes(
     bridge: str, delta: Delta[int, MeterValue], owners: Mapping[tuple[str, int], Owner], stored: Stored
 ) -> Iterable[ChangeView]:
-    """A meter's number says little, so each names its limit. A removed one has no entity any more."""
+    """Yield the planned changes to the meters of a bridge.
+
+    Each change shows the rate limit, because a meter ID means little to the user. A deleted meter has no
+    owner, so its change is attributed to the bridge.
+    """
     rows = [(Action.ADD, meter, meter_text(value)) for meter, value in delta.add.items()]
     rows += [
         (Action.CHANGE, meter, f"{meter_text(old)} -> {meter_text(value)}")
