@@ -1,1 +1,1 @@
-"""The event journal, metrics, counters and the log of ACLs."""
+"""Provide the event journal, Prometheus metrics and traffic counters."""

@@ -1,4 +1,4 @@
-"""Prometheus collector: reads counters of the switches and the daemon's state at each scrape."""
+"""Collect the switch counters and the daemon's state for each Prometheus scrape."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ _HEALTH_VALUES = {Health.OK: 1.0, Health.DEGRADED: 0.5, Health.UNKNOWN: 0.5, Hea
 
 
 class Collector:
-    """Reads each bridge once at most, and not at all if it was read within a second."""
+    """The Prometheus collector of the daemon.
+
+    A scrape reads each bridge at most once, and reuses counters that are less than a second old.
+    """
 
     def __init__(
         self,
@@ -41,7 +44,7 @@ class Collector:
         instruments: Instruments,
         health: ReadHealth = lambda _: (),
     ) -> None:
-        """operations: the number of those under way."""
+        """Create the collector. `operations` returns the number of operations that are in progress."""
         self._counters = counters
         self._loop = loop
         self._store = store
@@ -52,16 +55,20 @@ class Collector:
         self._sums = Sums()
 
     def collect(self) -> Iterator[Metric]:
-        """Raises nothing if a switch or database fails: its metrics are missing, and the gauges say so."""
-        last = self._loop.snapshot().last_pass
+        """Yield all metrics for one Prometheus scrape.
+
+        A failed switch or database does not raise an exception. Its metrics are omitted, and its `_up` gauge
+        is 0.
+        """
+        last_pass = self._loop.snapshot().last_pass
         health = self._health(())
         counts = {} if is_switch_stopped(health) else self._counters.counts()
         yield _family(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
-        yield from self._topologies(last)
+        yield from self._topologies(last_pass)
         yield _family(metric_families.HEALTH, _health_rows(health))
-        yield from self._bridges(last, counts)
+        yield from self._bridges(last_pass, counts)
         for hooks in load_hooks(MetricsHooks).values():
-            yield from (_family(gauge.family, gauge.read(last, health)) for gauge in hooks.gauges)
+            yield from (_family(gauge.family, gauge.read(last_pass, health)) for gauge in hooks.gauges)
         yield from self._counted(counts)
         yield from self._daemon()
         yield from self._events()
@@ -108,13 +115,13 @@ class Collector:
         yield from self._sums.collect(names, tenants, counts)
 
     def _daemon(self) -> Iterator[Metric]:
-        waiting, pushed_out = self._loop.openflow.waiting_packets()
+        queue_length, dropped = self._loop.openflow.waiting_packets()
         yield _single(metric_families.HANGING, float(bool(self._loop.hangs())))
         yield _single(metric_families.SWITCH_READS, self._counters.reads)
         yield _single(metric_families.DIRTY_BRIDGES, self._loop.snapshot().dirty_bridges)
         yield _single(metric_families.OPERATIONS, self._operations())
-        yield _single(metric_families.PACKET_QUEUE, waiting)
-        yield _single(metric_families.PACKETS_PUSHED_OUT, pushed_out)
+        yield _single(metric_families.PACKET_QUEUE, queue_length)
+        yield _single(metric_families.PACKETS_PUSHED_OUT, dropped)
         up = [
             (("intent",), float(self._store.connected)),
             (("open_vswitch",), float(self._loop.ovs.connected)),
@@ -132,7 +139,7 @@ class Collector:
 
 
 def _health_rows(views: Iterable[HealthView]) -> list[Row]:
-    """Return a row for each part that is in use and can be observed."""
+    """Return a health metric sample for each component, except inactive and unchecked components."""
     values = {
         (view.kind, view.topology, view.entity, view.name): _HEALTH_VALUES[view.health]
         for view in views

@@ -1,4 +1,4 @@
-"""Counters by port, ACL rule, tenant and bridge, from the switches' counters by number. Pure."""
+"""Group the raw OpenFlow counters by port name, ACL rule, tenant and bridge."""
 
 from __future__ import annotations
 
@@ -18,12 +18,16 @@ from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.pipeline.cookies import rules_of
 
 Counts = Mapping[str, BridgeCounts]
-"""Bridge -> its counters."""
+"""`Counts` maps the name of each bridge to its counters."""
 
 
 @dataclass(frozen=True, slots=True)
 class PortCounted:
-    """summed: for its tenant; False for a VLAN, since the port of its NIC counts the same frames."""
+    """The traffic counters of one bridge port.
+
+    `summed` is true if the counters contribute to the tenant's total. It is false for a VLAN interface,
+    because the port of the parent NIC counts the same frames.
+    """
 
     bridge: str
     port: str
@@ -35,7 +39,11 @@ class PortCounted:
 
 @dataclass(frozen=True, slots=True)
 class RuleCounted:
-    """tenant: the one with interfaces that name its ACL, '' for none or several."""
+    """The traffic counters of one ACL rule.
+
+    `tenant` is the only tenant that uses the ACL. The field is empty if no tenant or several tenants use the
+    ACL.
+    """
 
     topology: str
     acl: str
@@ -52,9 +60,9 @@ class RuleCounted:
 
 
 def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
-    """Difference between two readings, of the bridges in both.
+    """Return the increase of the counters between two readings, for the bridges in both readings.
 
-    A counter that went backwards was reset in between: then all of it counts. So does a new one.
+    If a counter is new or has decreased because of a reset, its full value counts as the increase.
     """
     return {
         bridge: BridgeCounts(
@@ -84,13 +92,13 @@ def _rule(earlier: tuple[int, int], current: tuple[int, int]) -> tuple[int, int]
 
 @dataclass(frozen=True)
 class Tenants:
-    """Tenants of link ends and of ACLs."""
+    """Looks up the tenant to which a link endpoint or an ACL belongs."""
 
     intent: Intent
 
     @cached_property
     def ends(self) -> Mapping[tuple[str, str], str]:
-        """(topology, end) -> tenant; of a link between bridges no end has one."""
+        """Map each (topology, link endpoint) pair to its tenant. Open vSwitch bridges have no tenant."""
         return {
             (name, end): stored.topology.networks[network].tenant
             for name, stored in self.intent.items()
@@ -100,12 +108,14 @@ class Tenants:
 
     @cached_property
     def acls(self) -> Mapping[tuple[str, str], str]:
-        users: dict[tuple[str, str], set[str]] = defaultdict(set)
+        tenants_by_acl: dict[tuple[str, str], set[str]] = defaultdict(set)
         for name, stored in self.intent.items():
             for end, interface in stored.topology.endpoints().items():
                 for acl in interface.acls:
-                    users[name, acl].add(self.ends.get((name, end), ""))
-        return {which: next(iter(user)) for which, user in users.items() if len(user) == 1}
+                    tenants_by_acl[name, acl].add(self.ends.get((name, end), ""))
+        return {
+            acl_key: next(iter(tenants)) for acl_key, tenants in tenants_by_acl.items() if len(tenants) == 1
+        }
 
 
 def _networks(topology: Topology) -> Iterator[tuple[str, str]]:
@@ -117,7 +127,7 @@ def _networks(topology: Topology) -> Iterator[tuple[str, str]]:
 
 
 def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[PortCounted]:
-    """Every port of ours that a bridge counts, in order."""
+    """Yield the counters of each managed port, sorted by bridge and port name."""
     for key, spec in sorted(names.ports.items()):
         number = names.ofports.get(key)
         port_counts = (
@@ -126,13 +136,13 @@ def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Port
         if port_counts is not None and number is not None:
             end = names.behind.get((key.bridge, number), "")
             tenant = tenants.ends.get((spec.owner.topology, end), "")
-            of_nic = spec.type == "patch" and end in names.vlans
-            summed = not of_nic or (spec.owner.topology, carrier_of(end)) not in tenants.ends
+            is_vlan = spec.type == "patch" and end in names.vlans
+            summed = not is_vlan or (spec.owner.topology, carrier_of(end)) not in tenants.ends
             yield PortCounted(key.bridge, key.name, spec.owner, tenant, port_counts, summed)
 
 
 def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleCounted]:
-    """Every rule of every topology, with what all bridges counted for it."""
+    """Yield the counters of every ACL rule, summed over all bridges."""
     sums: dict[int, tuple[int, int]] = {}
     for bridge_counts in counts.values():
         for number, (packets, octets) in bridge_counts.rules.items():
@@ -149,9 +159,6 @@ def added(first: PortCounts, others: PortCounts) -> PortCounts:
     return PortCounts(*map(add, first, others))
 
 
-# -- top talkers -----------------------------------------------------------------------------------------
-
-
 @dataclass(slots=True)
 class _Sum:
     topology: str
@@ -162,7 +169,11 @@ class _Sum:
 
 
 def top(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> tuple[TopView, ...]:
-    """Rates, busiest first. counts: between two readings, with the seconds that lie between as `moment`."""
+    """Return the traffic rates of ports, rules, tenants or bridges, with the busiest first.
+
+    `counts` holds the differences between two readings. Its `moment` fields hold the seconds between the
+    readings.
+    """
     seconds = sum(bridge_counts.moment for bridge_counts in counts.values()) / len(counts) if counts else 0.0
     sums = _by_rule(names, tenants, counts) if by == "rule" else _by_ports(by, names, tenants, counts)
     views = [

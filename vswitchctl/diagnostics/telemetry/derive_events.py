@@ -1,4 +1,4 @@
-"""Derive events (drift, ports, sessions, domains) from the difference between two reconcile passes. Pure."""
+"""Compare two reconcile passes to generate events about drift, ports, sessions and VMs."""
 
 from __future__ import annotations
 
@@ -19,33 +19,41 @@ from vswitchctl.reconcile.drift import Drift, find_drift, healed
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges
 
 MAX_EVENTS_PER_KIND = 100
-"""Maximum events of one kind and topology in a pass; more are coalesced into one, with their number."""
+"""A reconcile pass records at most this many events of one kind for each topology.
+
+A larger group is replaced by a single event that states the count.
+"""
 
 OpenDrift = Mapping[Owner, Drift]
-"""Open drift: by entity, until it is seen as declared again."""
+"""`OpenDrift` holds the configuration drift of each object until the object matches its topology again."""
 
 
 def derive_events(
     before: Pass, after: Pass, pass_changes: PassChanges, drifted: OpenDrift
 ) -> tuple[tuple[NewEvent, ...], OpenDrift]:
-    """Events of a pass, and the drift that is still open after it."""
+    """Return the events of a reconcile pass, and the configuration drift that is not repaired yet."""
     drift = find_drift(before, after, pass_changes)
-    still = {**drifted, **{event.owner: event for event in drift}}
-    well = [event for event in still.values() if healed(event, after)]
+    all_drift = {**drifted, **{item.owner: item for item in drift}}
+    repaired = [item for item in all_drift.values() if healed(item, after)]
     events = (
         *_reached(before, after),
         *_observed(before, after, pass_changes.found),
-        *(_drift(EventKind.DRIFT_FOUND, event) for event in drift),
-        *(_drift(EventKind.DRIFT_HEALED, event) for event in well),
+        *(_drift(EventKind.DRIFT_FOUND, item) for item in drift),
+        *(_drift(EventKind.DRIFT_HEALED, item) for item in repaired),
         *_gateways(before.desired, after.desired),
         *_topologies(before.outcomes, after),
     )
-    adrift = {event.owner: event for event in still.values() if event not in well} if still else still
-    return coalesce_events(events), adrift
+    unrepaired = (
+        {item.owner: item for item in all_drift.values() if item not in repaired} if all_drift else all_drift
+    )
+    return coalesce_events(events), unrepaired
 
 
 def coalesce_events(events: tuple[NewEvent, ...]) -> tuple[NewEvent, ...]:
-    """Coalesce events of one kind and topology into one where there are more than MAX_EVENTS_PER_KIND."""
+    """Replace each large group of events of the same kind and topology with one summary event.
+
+    A group is large if it has more than MAX_EVENTS_PER_KIND events.
+    """
     if len(events) <= MAX_EVENTS_PER_KIND:
         return events
     counts = Counter((event.kind, event.topology) for event in events)
@@ -55,20 +63,20 @@ def coalesce_events(events: tuple[NewEvent, ...]) -> tuple[NewEvent, ...]:
 def _folded(events: Iterable[NewEvent], counts: Mapping[tuple[EventKind, str], int]) -> Iterator[NewEvent]:
     reported: set[tuple[EventKind, str]] = set()
     for event in events:
-        which = event.kind, event.topology
-        if counts[which] <= MAX_EVENTS_PER_KIND:
+        group = event.kind, event.topology
+        if counts[group] <= MAX_EVENTS_PER_KIND:
             yield event
-        elif which not in reported:
-            reported.add(which)
+        elif group not in reported:
+            reported.add(group)
             message = (
-                f"{counts[which]} events of this kind occurred at once, and the first event was: "
+                f"{counts[group]} events of this kind occurred at once, and the first event was: "
                 f"{event.message}"
             )
-            yield NewEvent(event.kind, message, event.topology, "", {"count": counts[which]})
+            yield NewEvent(event.kind, message, event.topology, "", {"count": counts[group]})
 
 
 def _reached(before: Pass, after: Pass) -> Iterator[NewEvent]:
-    """Whether the host could be read at all."""
+    """Yield an event if the daemon lost or regained the ability to read the host's state."""
     if after.stale and not before.stale:
         yield NewEvent(
             EventKind.SESSION_LOST,
@@ -81,15 +89,19 @@ def _reached(before: Pass, after: Pass) -> Iterator[NewEvent]:
 
 
 def _gateways(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
-    """Gateways on physical LANs that this host answers for from now on, or leaves to another."""
+    """Yield an event if this host becomes, or stops being, the active gateway host of a network."""
     if was.answered == now.answered:
         return
     old, new = (
-        {(one.owner, one.bridge) for one in state.answered if one.owner.entity.startswith("networks/")}
+        {
+            (entry.owner, entry.bridge)
+            for entry in state.answered
+            if entry.owner.entity.startswith("networks/")
+        }
         for state in (was, now)
     )
-    for kind, some in ((EventKind.GATEWAY_TAKEN, new - old), (EventKind.GATEWAY_LEFT, old - new)):
-        for owner, bridge in sorted(some):
+    for kind, gateways in ((EventKind.GATEWAY_TAKEN, new - old), (EventKind.GATEWAY_LEFT, old - new)):
+        for owner, bridge in sorted(gateways):
             network = owner.entity.removeprefix("networks/")
             if kind is EventKind.GATEWAY_TAKEN:
                 message = (
@@ -106,7 +118,8 @@ def _gateways(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
 
 def _observed(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:
     if before.ovs is not None and after.ovs is not None:
-        # In two steps, so that an object that was gone and is back makes both events.
+        # Compare through the intermediate state, so that an object which was deleted and then recreated
+        # causes both events.
         between = before.ovs if intermediate is None else intermediate
         for previous, current in ((before.ovs, between), (between, after.ovs)):
             if previous is not current:
@@ -136,9 +149,9 @@ def _switch(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
 
 
 def _patches(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
-    """Links between bridges; heartbeats have a patch, too."""
-    found = {spec.owner.text: spec.owner for spec in ports.values() if spec.type == "patch"}
-    return {text: owner for text, owner in found.items() if owner.entity.startswith("links/")}
+    """Return the links that are implemented by patch ports, ignoring the heartbeat patch ports."""
+    owners = {spec.owner.text: spec.owner for spec in ports.values() if spec.type == "patch"}
+    return {text: owner for text, owner in owners.items() if owner.entity.startswith("links/")}
 
 
 def _port(kind: EventKind, key: PortKey, spec: OvsPortSpec, number: int) -> NewEvent:
@@ -159,8 +172,10 @@ def _bridges(previous: Mapping[str, object], current: Mapping[str, object]) -> I
     kinds = (EventKind.BRIDGE_GONE, previous, current), (EventKind.BRIDGE_MADE, current, previous)
     for kind, changed, others in kinds:
         for name in sorted(changed.keys() - others.keys()):
-            owner: Owner = getattr(changed[name], "owner")  # noqa: B009  # of either kind of bridge
-            if owner.entity.startswith("links/"):  # a part of the link, which has an event of its own
+            # The value is an Open vSwitch bridge or a Linux bridge, and both types have an owner.
+            owner: Owner = getattr(changed[name], "owner")  # noqa: B009
+            # Skip a bridge that only implements a link, because the link has its own event.
+            if owner.entity.startswith("links/"):
                 continue
             change = "was created" if kind is EventKind.BRIDGE_MADE else "was deleted"
             yield NewEvent(kind, f"bridge {name} {change}", *owner, {"bridge": name})

@@ -18,16 +18,21 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 POLL_INTERVAL = scaled(10.0)
-"""The detectors run at this interval. The tables that they read are bounded and mostly empty."""
+"""The fault detectors run at this interval.
+
+Polling is cheap, because they read small, mostly empty tables.
+"""
 RECURRENCE_TIMEOUT = 600.0
-"""A fault gets a new event only after this many seconds of absence. For example, two clones of a VM keep
-replacing each other in a MAC table."""
+"""A recurring fault causes a new event only if it was absent for this many seconds.
+
+For example, a fault recurs while two clones of a VM keep replacing each other in a MAC table.
+"""
 PROBE_TIMEOUT = scaled(1.0)
 """The detectors run again this many seconds after a probe was sent."""
 
 
 class FaultEvents(Worker, Watcher):
-    """The background worker that turns detections into events."""
+    """A background worker that runs the fault detectors and records their results as events."""
 
     def __init__(
         self, detectors: Sequence[FaultDetector], journal: Journal, instruments: Instruments

@@ -17,13 +17,16 @@ from vswitchctl.model.views.health import HealthView
 from vswitchctl.reconcile.passes import Pass
 
 Row = tuple[Sequence[str], float]
-"""The label values and the value of one time series."""
+"""A `Row` holds the label values and the current value of one Prometheus time series."""
 Increment = tuple[Family, tuple[str, ...], float]
-"""A counter, its label values, and the amount to add to the counter."""
+"""An `Increment` holds a counter, its label values, and the amount to add to the counter."""
 
 
 class FeatureGauge(NamedTuple):
-    """A gauge. `read` derives the rows from the last reconcile pass and the health of the host."""
+    """A Prometheus gauge of a feature.
+
+    `read` computes the gauge's samples from the last reconcile pass and the health of the host.
+    """
 
     family: Family
     read: Callable[[Pass, Sequence[HealthView]], Iterable[Row]]
@@ -38,9 +41,9 @@ class MetricsHooks(Hooks):
     gauges: tuple[FeatureGauge, ...] = ()
     counters: tuple[Family, ...] = ()
     counted_tables: frozenset[int] = frozenset()
-    """The IDs of the OpenFlow tables whose flow counters `count` needs."""
+    """`counted_tables` holds the IDs of the OpenFlow tables whose flow counters the `count` hook needs."""
     count: Callable[[Intent, Tenants, Counts], Iterable[Increment]] = lambda *_: ()
-    """Convert the growth of the switches' counters since the last scrape into increments.
+    """Return the amounts to add to the feature's metrics, given the traffic since the last scrape.
 
     Return an increment of zero for an idle time series. A time series without an increment is deleted.
     """

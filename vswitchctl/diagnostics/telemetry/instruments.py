@@ -1,4 +1,7 @@
-"""Metrics counted as things happen: passes, transactions, migrations. Cheap, and thread-safe."""
+"""Update Prometheus metrics whenever a reconcile pass, transaction or migration finishes.
+
+The updates are cheap and thread-safe.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +15,14 @@ from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0)
-"""Seconds: a pass in which nothing happened takes about a millisecond, a first one of 100,000 flows ten."""
+"""These histogram buckets are in seconds.
 
-disable_created_metrics()  # type: ignore[no-untyped-call]  # a second time series for each, of no use here
+A reconcile pass without changes takes about a millisecond. An initial pass with 100,000 flows takes about ten
+seconds.
+"""
+
+# Disable the unused `_created` time series that prometheus_client adds to every counter and histogram.
+disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
 def _counter(family: Family, registry: CollectorRegistry) -> Counter:
@@ -22,7 +30,7 @@ def _counter(family: Family, registry: CollectorRegistry) -> Counter:
 
 
 class Instruments(Watcher):
-    """A `Watcher` of the loop, with callbacks for transactions."""
+    """Records metrics about reconcile passes, database transactions, migrations and faults."""
 
     def __init__(self) -> None:
         registry = self._registry = CollectorRegistry()
@@ -73,7 +81,7 @@ class Instruments(Watcher):
             self._flow_mods.inc(sum(pass_changes.flow_mods.values()))
 
     def set_fault_gauge(self, name: str, labels: Iterable[str], *, is_present: bool) -> None:
-        """Record that a lasting fault has started or ended."""
+        """Set the gauge of a fault to 1 if the fault is present, and to 0 otherwise."""
         self._fault_gauges[name].labels(*labels).set(is_present)
 
     def intent_transaction(self, seconds: float, done: bool) -> None:
@@ -83,7 +91,7 @@ class Instruments(Watcher):
         self._transaction("open_vswitch", seconds, done)
 
     def migration(self, ended: MigrationView) -> None:
-        """A migration to this host has ended, well or not."""
+        """Update the metrics after a migration to this host has succeeded or failed."""
         self._migrations.labels(ended.outcome).inc()
         if ended.outcome is Outcome.FINISHED:
             self._migrated.labels("carried").inc(ended.connections)

@@ -1,7 +1,7 @@
-"""Event journal: the latest events, numbered, in bounded ring buffers in memory.
+"""Store the most recent events with sequence numbers in ring buffers in memory.
 
-A subscriber has a cursor and no queue: it asks for events after a number. So one that is slow or stuck holds
-nothing, and gets the number of events that it has lost.
+A subscriber has no queue of its own, and instead requests the events after a sequence number. A slow or stuck
+subscriber therefore uses no memory. The journal reports how many events such a subscriber has missed.
 """
 
 from __future__ import annotations
@@ -22,29 +22,34 @@ from vswitchctl.fair_queue import FairQueue
 from vswitchctl.model.views.events import EventFilter, EventKind, EventView, NewEvent
 
 MAX_EVENTS = 10_000
-"""Maximum number of events, about 10 MB; the oldest go first."""
+"""The journal holds at most this many events (about 10 MB), and discards the oldest events first."""
 
 MAX_ACL_LINES = 1000
-"""Maximum lines of ACL logs, kept apart: a flood of logged packets pushes out no other events."""
+"""The journal holds at most this many ACL log lines.
+
+The lines have a separate buffer, so that a flood of logged packets cannot displace other events.
+"""
 
 BATCH = 256
-"""Maximum number of events that a subscriber gets at once."""
+"""A subscriber receives at most this many events in one batch."""
 
 ALL = EventFilter()
 
 _number = attrgetter("number")
 
 _FIELDS = set(EventView.model_fields)
-"""One set for all events: each would have one of its own, which takes half of its memory."""
+"""All events share this set of field names. A separate set would take half of each event's memory."""
 
 Wake = Callable[[], None]
 
 
 @dataclass(frozen=True, slots=True)
 class EventBatch:
-    """Events in order, and the cursor to go on from, which also passes those that do not fit a filter.
+    """A batch of events for a subscriber, with the oldest event first.
 
-    told: how many above that were reported lost already. more: there were further ones by then.
+    `last` is the sequence number after which the next read starts. It also advances past events that the
+    filter rejected. `told` counts the events after `last` that were already reported as lost. `more` is true
+    if further matching events are available.
     """
 
     events: tuple[EventView, ...]
@@ -54,7 +59,10 @@ class EventBatch:
 
 
 class _Ring(Sequence[EventView]):
-    """The last `size` events, oldest first. gone: the number of the last one that was pushed out."""
+    """A ring buffer that holds the most recent `size` events, with the oldest event first.
+
+    `gone` is the sequence number of the last discarded event.
+    """
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -79,7 +87,7 @@ class _Ring(Sequence[EventView]):
         return self._kept[(self._oldest + index) % self._size]
 
     def place(self, number: int) -> int:
-        """The index of the first event above a number."""
+        """Return the index of the first event whose sequence number is greater than `number`."""
         return bisect_right(self, number, key=_number)
 
     def above(self, number: int) -> Iterator[EventView]:
@@ -105,11 +113,11 @@ class _FairRing(_Ring):
 
 
 class Journal:
-    """Thread-safe; `record` does no I/O and never waits for subscribers."""
+    """The thread-safe event journal. Recording performs no I/O and never waits for subscribers."""
 
     def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
-        """Tells the numbers of this start of the daemon from those of another."""
+        """This random ID distinguishes the event numbers of different runs of the daemon."""
         self._acls, self._others = _FairRing(kept_of_acls), _Ring(kept)
         self._changed = threading.Condition()
         self._last = 0
@@ -119,11 +127,11 @@ class Journal:
         self._following = 0
 
     def record(self, *new_events: NewEvent) -> None:
-        """Write down events, one after the other, and wake subscribers once."""
+        """Append the events to the journal in order, and then notify the subscribers once."""
         self.record_all(new_events)
 
     def record_all(self, new_events: Iterable[NewEvent], share: bytes = b"") -> None:
-        """Record events as `record` does. `share` identifies the tenant that caused ACL log lines."""
+        """Append events and notify subscribers. For ACL log lines, `share` identifies the tenant."""
         with self._changed:
             last_number = self._last
             for new_event in new_events:
@@ -148,15 +156,14 @@ class Journal:
         else:
             self._others.append(event)
 
-    # -- reading -----------------------------------------------------------------------------------------
-
     def after(
         self, number: int, event_filter: EventFilter = ALL, limit: int = BATCH, reported: int = 0
     ) -> EventBatch:
-        """Up to `limit` events above a number, oldest first. A number not reached yet stands for 0.
+        """Return up to `limit` matching events after the sequence number `number`, oldest first.
 
-        Where some that might have fitted are not kept any more, an `events.lost` stands before the rest and
-        counts what is gone. reported: that of the batch before.
+        A number that the journal has not reached yet is treated as 0. If events that might have matched were
+        discarded, the batch starts with an `events.lost` event that states their count. Pass the previous
+        batch's `told` as `reported`, so that no loss is counted twice.
         """
         with self._changed:
             if number > self._last:
@@ -164,9 +171,9 @@ class Journal:
             discarded = max((ring.gone for ring in self._rings(event_filter)), default=0)
             missed = self._missing(number, discarded) - reported
             self._lost += missed
-            fitting = (event for event in self._above(number) if event_filter.fits(event))
-            events = tuple(islice(fitting, limit))
-            has_more = next(fitting, None) is not None
+            matching = (event for event in self._above(number) if event_filter.fits(event))
+            events = tuple(islice(matching, limit))
+            has_more = next(matching, None) is not None
             last = events[-1].number if has_more and events else self._last
             reported = self._missing(last, discarded)
         if missed:
@@ -176,12 +183,12 @@ class Journal:
     def latest(
         self, count: int, event_filter: EventFilter = ALL, since: datetime | None = None
     ) -> tuple[EventView, ...]:
-        """The last `count` events that fit, oldest first. since: none from before."""
+        """Return the last `count` matching events, oldest first. Omit events from before `since`."""
         with self._changed:
             events = merge(reversed(self._acls), reversed(self._others), key=_number, reverse=True)
             recent = takewhile(lambda event: since is None or event.time >= since, events)
-            found = tuple(islice(filter(event_filter.fits, recent), count))
-        return found[::-1]
+            newest_first = tuple(islice(filter(event_filter.fits, recent), count))
+        return newest_first[::-1]
 
     def _rings(self, event_filter: EventFilter) -> Iterator[_Ring]:
         acls = EventKind.ACL_LOG.subject
@@ -191,29 +198,32 @@ class Journal:
             yield self._others
 
     def _missing(self, start: int, end: int) -> int:
-        """How many events above one number and up to another are not kept."""
+        """Count the discarded events whose sequence number is above `start` and at most `end`."""
         if end <= start:
             return 0
-        still_there = sum(ring.place(end) - ring.place(start) for ring in (self._acls, self._others))
-        return end - start - still_there
+        retained = sum(ring.place(end) - ring.place(start) for ring in (self._acls, self._others))
+        return end - start - retained
 
     def _above(self, number: int) -> Iterator[EventView]:
         return merge(self._acls.above(number), self._others.above(number), key=_number)
 
     def of_acls(self) -> tuple[EventView, ...]:
-        """The lines of ACLs' logs that are kept."""
+        """Return the ACL log lines that are still in the journal."""
         with self._changed:
             return tuple(self._acls)
 
     def wait(self, true: Callable[[], bool], timeout: float) -> None:
-        """Block until it is true after some event, or for `timeout` seconds. It must be quick."""
+        """Block until the predicate `true` holds, or until `timeout` seconds have passed.
+
+        The predicate is evaluated whenever events are recorded, and must return quickly.
+        """
         with self._changed:
             self._changed.wait_for(true, timeout)
 
     def follow(self, wake: Wake) -> Callable[[], None]:
-        """Subscribe: `wake` is called after events, from whatever thread, and must return at once.
+        """Subscribe to new events, and return a function that cancels the subscription.
 
-        Returns what ends that.
+        `wake` is called from the thread that records the events, and must return immediately.
         """
         with self._changed:
             self._wakes += (wake,)
@@ -224,33 +234,31 @@ class Journal:
 
         return end
 
-    # -- figures -----------------------------------------------------------------------------------------
-
     @property
     def last(self) -> int:
-        """The number of the last event."""
+        """Return the sequence number of the most recent event."""
         with self._changed:
             return self._last
 
     @property
     def followers(self) -> int:
-        """Number of subscribers."""
+        """Return the number of clients that subscribe to events."""
         with self._changed:
             return self._following
 
     def joined(self, change: int) -> None:
-        """Count one subscriber more, or less."""
+        """Adjust the subscriber count. `change` is 1 if a subscriber joins and -1 if it leaves."""
         with self._changed:
             self._following += change
 
     @property
     def lost(self) -> int:
-        """Number of events reported as lost, of all subscribers together."""
+        """Return the total number of events that were reported to subscribers as lost."""
         with self._changed:
             return self._lost
 
     def counts(self) -> dict[EventKind, int]:
-        """How many events of each kind there were since the daemon started."""
+        """Return the number of events of each kind since the daemon started."""
         with self._changed:
             return dict(self._counts)
 

@@ -1,7 +1,7 @@
-"""All Prometheus metrics with their labels: the one place that names them.
+"""Declare the names, labels and help texts of all Prometheus metrics.
 
-Labels are bounded: topologies, bridges, ports, ACLs, rules and tenants by what is declared and there now,
-the others by the lists of words that this program has.
+The number of label values is bounded. Labels for topologies, bridges, ports, ACLs, rules and tenants name
+only objects that currently exist. All other labels take their values from fixed lists.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Literal
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """name: with its `_total` where it is a counter."""
+    """The definition of a Prometheus metric. The `name` of a counter includes the `_total` suffix."""
 
     name: str
     kind: Literal["counter", "gauge", "histogram"]
@@ -84,7 +84,7 @@ PORTS = (
         "Number of transmit errors on the port since the port was opened.",
     ),
 )
-"""In the order of `model.counters.PortCounts`."""
+"""The port metrics must be in the same order as the fields of `PortCounts`."""
 BRIDGE_FLOWS = Family(
     "vswitchctl_bridge_flows",
     "gauge",
@@ -337,7 +337,7 @@ REQUESTS = Family(
 )
 
 FAULT_GAUGES = (UPLINK_LOOPS,)
-"""The gauges that fault detectors set while a fault lasts."""
+"""The fault detectors set these gauges to 1 while a fault lasts."""
 
 FAMILIES: tuple[Family, ...] = (
     BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
@@ -351,7 +351,7 @@ FAMILIES: tuple[Family, ...] = (
 
 
 def table() -> str:
-    """The table of `docs/reference/metrics.md`."""
+    """Return the Markdown table of all metrics for `docs/reference/metrics.md`."""
     rows = (
         f"| `{name}` | {kind} | {', '.join(f'`{label}`' for label in labels)} | {text} |"
         for name, kind, labels, text in ((f.name, f.kind, f.labels, f.help) for f in FAMILIES)

@@ -1,4 +1,4 @@
-"""Counters of the switches, cached for a second, and their rates."""
+"""Read the traffic counters of the switches, cache them for a second, and compute rates."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.reconcile.handle import LoopHandle
 
 CACHE_INTERVAL = 1.0
-"""Seconds for which a reading is cached."""
+"""The counters of a bridge are cached for this many seconds."""
 
 
 class CounterReads:
-    """Thread-safe. The last reading of each bridge is cached, and so is an error."""
+    """A thread-safe cache of each bridge's most recent counters or read error."""
 
     def __init__(
         self, read: Callable[[str], BridgeCounts], clock: Callable[[], float] = time.monotonic
@@ -35,26 +35,32 @@ class CounterReads:
         self.reads = 0
 
     def __call__(self, bridges: Iterable[str], not_before: float = 0.0) -> dict[str, BridgeCounts]:
-        """The counters of those bridges that answer, read no earlier than `not_before`: monotonic seconds."""
-        wanted = tuple(bridges)
+        """Return the counters of the given bridges, omitting the bridges that do not reply.
+
+        Counters that were cached before the monotonic time `not_before` are read again.
+        """
+        requested = tuple(bridges)
         with self._lock:
-            for unwanted in self._last.keys() - set(wanted):
-                self._last.pop(unwanted)
-                self._turns.pop(unwanted)
-            turns = {bridge: self._turns[bridge] for bridge in wanted}
+            for obsolete_bridge in self._last.keys() - set(requested):
+                self._last.pop(obsolete_bridge)
+                self._turns.pop(obsolete_bridge)
+            locks = {bridge: self._turns[bridge] for bridge in requested}
         all_counts = {}
-        for bridge, turn in turns.items():
-            with turn:
+        for bridge, lock in locks.items():
+            with lock:
                 counts = self._counts(bridge, not_before)
             if isinstance(counts, BridgeCounts):
                 all_counts[bridge] = counts
         return all_counts
 
     def _counts(self, bridge: str, not_before: float) -> BridgeCounts | RetryableError:
-        """With the bridge's lock held: callers that waited for a read in flight share its result."""
-        last = self._last.get(bridge)
-        if last is not None and last[0] >= max(not_before, self._clock() - CACHE_INTERVAL):
-            return last[1]
+        """Return the cached counters of a bridge, or read them again if they are too old.
+
+        The caller must hold the bridge's lock, so that concurrent callers share the result of one read.
+        """
+        cached = self._last.get(bridge)
+        if cached is not None and cached[0] >= max(not_before, self._clock() - CACHE_INTERVAL):
+            return cached[1]
         self.reads += 1
         result: BridgeCounts | RetryableError
         try:
@@ -66,7 +72,7 @@ class CounterReads:
 
 
 class CounterService:
-    """Thread-safe."""
+    """Provides the traffic counters and rates of this host's bridges. The class is thread-safe."""
 
     def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
         self._flows = flows
@@ -78,31 +84,39 @@ class CounterService:
 
     @property
     def reads(self) -> int:
-        """How often a bridge was read since the daemon started."""
+        """Return how many times the daemon has read the counters of a bridge since it started."""
         return self._reads.reads
 
     def names(self) -> HostNames:
-        """Names for the switches' numbers, as of now. Raises Unreachable."""
+        """Return the current names of the switch's port numbers and other IDs. May raise Unreachable."""
         return self._flows.names()
 
     def counts(self, not_before: float = 0.0) -> Counts:
-        """Of every bridge that answers; nothing where Open vSwitch's database does not."""
-        last = self._loop.snapshot().last_pass
+        """Return the counters of every bridge that replies.
+
+        The result is empty if the Open vSwitch database is disconnected.
+        """
+        last_pass = self._loop.snapshot().last_pass
         if not self._loop.ovs.connected:
             return {}
-        return self._reads(sorted(last.desired.ovs.bridges), not_before)
+        return self._reads(sorted(last_pass.desired.ovs.bridges), not_before)
 
     def _read(self, bridge: str) -> BridgeCounts:
         openflow = self._loop.at(bridge).openflow
-        if not openflow.connected(bridge):  # figures are not worth a wait for a session
+        # Counters are not important enough to wait for an OpenFlow session.
+        if not openflow.connected(bridge):
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
         return openflow.counters(bridge, self._tables)
 
     def top(self, by: TopBy, window: float) -> tuple[TopView, ...]:
-        """Rates over `window` seconds, busiest first. Raises Unreachable."""
+        """Measure traffic rates for `window` seconds, and return the busiest entries first.
+
+        Raise Unreachable if the names of the ports and rules cannot be read.
+        """
         earlier = self.counts()
         end = max((bridge_counts.moment for bridge_counts in earlier.values()), default=0.0) + window
-        threading.Event().wait(max(0.0, end - time.monotonic()))  # polled: counters do not notify
+        # The switch does not report counter changes, so wait and read the counters again.
+        threading.Event().wait(max(0.0, end - time.monotonic()))
         after = self.counts(end)
         names = self.names()
         return top(by, names, Tenants(names.intent), since(earlier, after))

@@ -14,7 +14,7 @@ LOG = logging.getLogger(__name__)
 
 
 class Recorder(Watcher):
-    """A `Watcher` of the loop, with callbacks for sessions and ports. Safe to call from any thread."""
+    """Records events about reconcile passes, OpenFlow sessions and ports. Any thread may call it."""
 
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
@@ -25,7 +25,7 @@ class Recorder(Watcher):
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         self._last = after
         if self._down and after.ovs is not None:
-            # A copy, for another thread reports ports.
+            # Iterate over a copy of the set, because another thread updates the set when a port changes.
             self._down -= {key for key in self._down.copy() if _port_of(after.ovs, key) is None}
         events, self._drifted = derive_events(before, after, pass_changes, self._drifted)
         for event in events:
@@ -34,7 +34,7 @@ class Recorder(Watcher):
         self.journal.record_all(events)
 
     def session(self, bridge: str, connected: bool) -> None:
-        """An OpenFlow session came or went."""
+        """Record that the OpenFlow session with a bridge was established or lost."""
         topology, entity = self._bridge(bridge)
         kind = EventKind.SESSION_CONNECTED if connected else EventKind.SESSION_LOST
         if connected:
@@ -46,9 +46,9 @@ class Recorder(Watcher):
         self.journal.record(NewEvent(kind, message, topology, entity, {"with": "switch", "bridge": bridge}))
 
     def port(self, bridge: str, port: str, up: bool) -> None:
-        """A device of a port got or lost its carrier, or something else of it changed.
+        """Record an event if a port has gained or lost its carrier, and ignore other port changes.
 
-        A port counts as up until it is reported down.
+        A port counts as up until it is reported as down.
         """
         ovs, key = self._last.ovs, PortKey(bridge, port)
         spec = None if ovs is None else _port_of(ovs, key)
@@ -67,7 +67,7 @@ class Recorder(Watcher):
 
 
 def _port_of(ovs: ObservedOvs, device: PortKey) -> OvsPortSpec | None:
-    """The port of ours that a device is, or a member of."""
+    """Return the managed port for a device, which is the bond port if the device is a bond member."""
     bonds = (key for key in ovs.bonds if key.bridge == device.bridge)
-    found = (ovs.owned.ports.get(key) for key in (device, *bonds))
-    return next((one for one in found if one is not None), None)
+    candidates = (ovs.owned.ports.get(key) for key in (device, *bonds))
+    return next((port for port in candidates if port is not None), None)

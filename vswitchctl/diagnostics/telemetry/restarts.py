@@ -12,7 +12,10 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 
 class RestartEvents(Watcher):
-    """A `Watcher` of the loop, which runs when a server ends or starts. read: the last restarts."""
+    """Records an event for each server restart. `read` returns the most recent restarts.
+
+    The class watches the reconcile loop, because the loop runs whenever a server exits or starts.
+    """
 
     def __init__(self, read: Callable[[], tuple[Restart, ...]], journal: Journal) -> None:
         self._read = read
@@ -26,7 +29,7 @@ class RestartEvents(Watcher):
             self._journal.record_all([_restart_event(restart) for restart in new])
 
     def problems(self) -> tuple[str, ...]:
-        """A sentence for each server that keeps ending, or does not start."""
+        """Return a message for each server that keeps exiting or fails to start."""
         return tuple(text for text, _ in restart_problems(self._read(), time.time()).values())
 
 

@@ -1,7 +1,7 @@
-"""Monotonic counters of tenants and features, summed over ports and flows that come and go.
+"""Maintain monotonic traffic counters for tenants and features.
 
-A plain sum would fall when a port goes, and Prometheus takes a falling counter for a reset. So the
-differences between readings are added up.
+A plain sum over ports and flows would decrease when a port is deleted, and Prometheus would interpret the
+decrease as a counter reset. This module therefore adds up the differences between readings.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _TENANTS = (
 
 
 class Sums:
-    """Thread-safe. Only what is declared now has a sum: others are forgotten."""
+    """Thread-safe running totals of traffic. A total is dropped when its object leaves the topology."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -37,28 +37,31 @@ class Sums:
         self._sums: dict[tuple[str, _Labels], float] = {}
 
     def collect(self, names: HostNames | None, tenants: Tenants, counts: Counts) -> Iterator[Metric]:
-        """names: None where nothing could be read."""
+        """Add the new counter readings to the totals, and yield the totals as Prometheus metrics.
+
+        If no switch could be read, `names` is None and the totals stay unchanged.
+        """
         with self._lock:
             if names is not None:
                 self._add(names, tenants, counts)
             sums = sorted(self._sums.items())
-        of: dict[str, list[tuple[_Labels, float]]] = defaultdict(list)
+        rows_by_metric: dict[str, list[tuple[_Labels, float]]] = defaultdict(list)
         for (name, labels), value in sums:
-            of[name].append((labels, value))
+            rows_by_metric[name].append((labels, value))
         counters = [family for hooks in load_hooks(MetricsHooks).values() for family in hooks.counters]
         for family in sorted((*_TENANTS, *counters), key=metric_families.FAMILIES.index):
             metric = CounterMetricFamily(family.base, family.help, labels=family.labels)
-            for labels, value in of[family.name]:
+            for labels, value in rows_by_metric[family.name]:
                 metric.add_metric(labels, value)
             yield metric
 
     def _add(self, names: HostNames, tenants: Tenants, counts: Counts) -> None:
-        fresh = {bridge: BridgeCounts() for bridge in counts}
-        current = {bridge: bridge_counts for bridge, bridge_counts in self._last.items() if bridge in counts}
-        new: dict[tuple[str, _Labels], float] = defaultdict(float)
-        for family, labels, value in _counted(names, tenants, since({**fresh, **current}, counts)):
-            new[family.name, labels] += value
-        self._sums = {which: self._sums.get(which, 0.0) + value for which, value in new.items()}
+        zero_counts = {bridge: BridgeCounts() for bridge in counts}
+        previous = {bridge: bridge_counts for bridge, bridge_counts in self._last.items() if bridge in counts}
+        increments: dict[tuple[str, _Labels], float] = defaultdict(float)
+        for family, labels, value in _counted(names, tenants, since({**zero_counts, **previous}, counts)):
+            increments[family.name, labels] += value
+        self._sums = {series: self._sums.get(series, 0.0) + value for series, value in increments.items()}
         all_counts = {**self._last, **counts}
         self._last = {
             bridge: bridge_counts for bridge, bridge_counts in all_counts.items() if bridge in names.bridges
