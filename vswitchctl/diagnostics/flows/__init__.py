@@ -1,1 +1,1 @@
-"""Flow queries: selection, match against a packet, names for numbers in flows."""
+"""Query OpenFlow flows: filter them, match them against a packet, and show names instead of IDs."""

@@ -1,4 +1,4 @@
-"""Coalesce concurrent flow dumps: callers share the one in flight."""
+"""Let concurrent callers share one flow dump of a bridge."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 
 
 class FlowReads:
-    """Nothing is cached once it was handed out: a read that begins later sees the switch as it is then.
+    """A reader of flows that lets concurrent callers share the dump that is in progress.
 
-    moment: what a read must not be older than. A caller after it has changed begins a read of its own.
+    A finished dump is not cached, so a later call sees the current flows. `moment` returns a version marker.
+    If the marker has changed since the running dump began, the caller starts a new dump.
     """
 
     def __init__(self, read: Callable[[str], FlowDump], moment: Callable[[], Hashable]) -> None:
@@ -22,23 +23,24 @@ class FlowReads:
         self._under_way: dict[str, tuple[Hashable, Future[FlowDump]]] = {}
 
     def __call__(self, bridge: str) -> FlowDump:
-        """The bridge's flows. Raises what reading does."""
+        """Return the flows of a bridge. If the dump fails, raise its exception."""
         moment = self._moment()
         with self._lock:
-            under_way = self._under_way.get(bridge)
-            if under_way is not None and under_way[0] == moment:
-                started = None
+            running_dump = self._under_way.get(bridge)
+            if running_dump is not None and running_dump[0] == moment:
+                new_dump = None
             else:
-                started = under_way = moment, Future[FlowDump]()
-                self._under_way[bridge] = started
-        if started is not None:
-            self._begin(bridge, started)
-        return under_way[1].result()
+                new_dump = running_dump = moment, Future[FlowDump]()
+                self._under_way[bridge] = new_dump
+        if new_dump is not None:
+            self._begin(bridge, new_dump)
+        return running_dump[1].result()
 
     def _begin(self, bridge: str, entry: tuple[Hashable, Future[FlowDump]]) -> None:
         try:
             entry[1].set_result(self._read(bridge))
-        except BaseException as error:  # noqa: BLE001  # raised by `result`, in all callers that wait
+        except BaseException as error:  # noqa: BLE001
+            # `Future.result` raises the error in every waiting caller.
             entry[1].set_exception(error)
         finally:
             with self._lock:

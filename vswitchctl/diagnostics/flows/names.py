@@ -1,4 +1,4 @@
-"""Names for a host's numbers (ports, VLAN tags, routers), and the numbers for a name. Pure."""
+"""Translate between the numeric IDs in flows (ports, VLAN tags, routers) and their names."""
 
 from __future__ import annotations
 
@@ -20,7 +20,11 @@ from vswitchctl.topology.queries.hashed_numbers import router_numbers, set_numbe
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """What a name selects: owners of flows, networks by (topology, tag), ports by bridge."""
+    """The objects that a name in a flow query refers to.
+
+    `owners` contains the topology entities that own the flows. `tags` identifies each network by its topology
+    and its VLAN tag. `ports` maps each bridge to OpenFlow port numbers.
+    """
 
     owners: frozenset[Owner] = frozenset()
     tags: frozenset[tuple[str, int]] = frozenset()
@@ -29,9 +33,10 @@ class Scope:
 
 @dataclass(frozen=True)
 class HostNames:
-    """The intent of all hosts, and the bridges and ports that this one made of it, with their numbers.
+    """Lookup tables for the names and the numbers of a host's bridges, ports and networks.
 
-    towards: of a tunnel's port, the bridge at its other end.
+    `intent` contains the stored topologies from which the host created its bridges and ports. `towards` maps
+    each tunnel port to the remote bridge of the tunnel.
     """
 
     intent: Intent
@@ -42,7 +47,10 @@ class HostNames:
     towards: Mapping[PortKey, str] = field(default_factory=dict)
 
     def beside(self, other: HostNames) -> HostNames:
-        """With the bridges of another host, which win where both have one of that name."""
+        """Return a copy that also contains the bridges and the ports of another host.
+
+        If both hosts have a bridge with the same name, the copy contains the other host's bridge.
+        """
         ports = {key: spec for key, spec in self.ports.items() if key.bridge not in other.bridges}
         return replace(
             self,
@@ -53,7 +61,7 @@ class HostNames:
         )
 
     def without_bridge(self, bridge: str) -> HostNames:
-        """Return these names without a bridge and its ports."""
+        """Return a copy of the lookup tables without the given bridge and its port numbers."""
         return replace(
             self,
             bridges={name: spec for name, spec in self.bridges.items() if name != bridge},
@@ -62,14 +70,16 @@ class HostNames:
 
     @cached_property
     def tunnels(self) -> Mapping[tuple[str, int], str]:
-        """(bridge, OpenFlow port) -> the bridge at the other end of the tunnel."""
+        """Map the bridge and the OpenFlow port of each tunnel to the tunnel's remote bridge."""
         return {
-            (key.bridge, self.ofports[key]): far for key, far in self.towards.items() if key in self.ofports
+            (key.bridge, self.ofports[key]): remote_bridge
+            for key, remote_bridge in self.towards.items()
+            if key in self.ofports
         }
 
     @cached_property
     def lans(self) -> Mapping[str, LanPaths]:
-        """Topology -> the ways over its physical LANs."""
+        """Map each topology that has uplinks to the paths across its physical LANs."""
         return {
             name: LanPaths(stored)
             for name, stored in self.intent.items()
@@ -78,7 +88,7 @@ class HostNames:
 
     @cached_property
     def here(self) -> Mapping[str, frozenset[str]]:
-        """Topology -> its nodes on this host."""
+        """Map each topology to the names of its nodes on this host."""
         return {name: nodes_at(stored, self.host) for name, stored in self.intent.items()}
 
     @cached_property
@@ -91,7 +101,7 @@ class HostNames:
 
     @cached_property
     def behind(self) -> Mapping[tuple[str, int], str]:
-        """(bridge, OpenFlow port) -> the other end of its link: 'web1:eth0', 'br-b', 'wan0'."""
+        """Map a bridge and an OpenFlow port to the connected peer, such as 'web1:eth0' or 'br-b'."""
         return {
             (key.bridge, self.ofports[key]): end
             for key, spec in self.ports.items()
@@ -111,13 +121,13 @@ class HostNames:
 
     @cached_property
     def vlans(self) -> frozenset[str]:
-        """VLAN interfaces that have their frames tagged, by the port of another interface."""
+        """Return the VLAN interfaces, which send tagged frames through their parent interface's port."""
         kinds = ((link.kind, end) for link in self.links.values() for end in link.ends)
         return frozenset(end for kind, end in kinds if kind == "vlan")
 
     @cached_property
     def port_owners(self) -> Mapping[tuple[str, int], Owner]:
-        """(bridge, OpenFlow port) -> the entity that it was made for."""
+        """Map a bridge and an OpenFlow port to the topology entity for which the port was created."""
         return {
             (key.bridge, self.ofports[key]): spec.owner
             for key, spec in self.ports.items()
@@ -142,7 +152,9 @@ class HostNames:
         for (bridge, number), end in self.behind.items():
             names[bridge][number] = end
         for (bridge, number), owner in self.port_owners.items():
-            if owner.entity.startswith("interfaces/"):  # of a VLAN interface, towards the tagged frames
+            # An interface owns a port only if the port is the patch port for a VLAN interface's tagged
+            # frames.
+            if owner.entity.startswith("interfaces/"):
                 names[bridge][number] = f"patch port of {owner.entity.removeprefix('interfaces/')}"
             elif owner.entity.startswith("networks/"):
                 names[bridge][number] = f"DHCP and DNS service of network {owner.entity.split('/')[1]}"
@@ -163,7 +175,10 @@ class HostNames:
         }
 
     def of_bridge(self, bridge: str) -> Names:
-        """The names of a bridge's numbers. Raises NotFound."""
+        """Return the names for the numeric IDs in a bridge's flows.
+
+        Raise NotFound if the bridge does not exist.
+        """
         topology = self.bridge(bridge).owner.topology
         return Names(
             self._tags.get(topology, {}),
@@ -173,13 +188,16 @@ class HostNames:
         )
 
     def bridge(self, name: str) -> OvsBridgeSpec:
-        """Raises NotFound."""
+        """Return the specification of a bridge. Raise NotFound if the bridge does not exist."""
         if name not in self.bridges:
             raise NotFound(f"bridge '{name}' does not exist", _remedy(name, self.bridges, "bridges"))
         return self.bridges[name]
 
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
-        """The interface that this conntrack zone belongs to, as an entity and rule 0."""
+        """Return the interface that uses a conntrack zone, or None if the zone is unknown.
+
+        The result is a pair of the interface's entity and the rule number 0.
+        """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
         ends = {} if stored is None else {number: end for end, number in stored.zones.items()}
@@ -188,11 +206,14 @@ class HostNames:
         return Owner(stored.topology.name, f"interfaces/{ends[zone]}"), 0
 
     def source(self, owner: Owner, rule: int = 0) -> str | None:
-        """'file:line' of an entity, or of its rule where that is known."""
+        """Return the 'file:line' at which a rule or an entity is declared.
+
+        If the line of the rule is unknown, return the line of the entity.
+        """
         stored = self.intent.get(owner.topology)
         return None if stored is None else stored.source(owner.entity, rule)
 
-    # -- what a name stands for: each raises NotFound ------------------------------------------------------
+    # The following public methods look up a name. They raise NotFound if the name does not exist.
 
     def topology(self, name: str) -> Stored:
         if name not in self.intent:
@@ -214,7 +235,10 @@ class HostNames:
         return Scope(frozenset(Owner(stored.topology.name, f"acls/{name}") for stored, name in matches))
 
     def port(self, text: str) -> Scope:
-        """By an end ('web1:eth0'), a node at the other side ('lan0', 'br-b'), a link or a device."""
+        """Return the ports that a name refers to, and the entities that own their flows.
+
+        The name can be an endpoint ('web1:eth0'), a connected node ('lan0', 'br-b'), a link or a device.
+        """
         topology, name = _split(text)
         owners: set[Owner] = set()
         for stored in self._stored(topology):
@@ -263,21 +287,23 @@ class HostNames:
         return _union((tenant_scope, self._of_networks(stored, networks)))
 
     def _of_networks(self, stored: Stored, networks: Iterable[str]) -> Scope:
-        """The networks, their endpoints with links and ACLs, and Linux bridges of theirs."""
+        """Select the given networks together with their endpoints, links, ACLs and Linux bridges."""
         topology, names = stored.topology, frozenset(networks)
-        ends = {end: found for end, found in topology.endpoints().items() if found.network in names}
-        linux = {
+        ends = {
+            end: interface for end, interface in topology.endpoints().items() if interface.network in names
+        }
+        linux_bridges = {
             name
             for name, node in topology.nodes.items()
             if isinstance(node, LinuxBridge) and node.network in names
         }
         entities = [f"networks/{name}" for name in names] + [f"interfaces/{end}" for end in ends]
-        entities += [f"nodes/{name}" for name in linux]
-        entities += [f"acls/{acl}" for found in ends.values() for acl in found.acls]
+        entities += [f"nodes/{name}" for name in linux_bridges]
+        entities += [f"acls/{acl}" for interface in ends.values() for acl in interface.acls]
         entities += [
             f"links/{link_name(link)}"
             for link in topology.links
-            if not (linux | ends.keys()).isdisjoint(link.ends)
+            if not (linux_bridges | ends.keys()).isdisjoint(link.ends)
         ]
         owners = frozenset(Owner(topology.name, entity) for entity in entities)
         return Scope(owners, frozenset((topology.name, stored.tags[n]) for n in names if n in stored.tags))
@@ -287,17 +313,17 @@ class HostNames:
 
     def _found(self, section: str, noun: str, text: str) -> list[tuple[Stored, str]]:
         topology, name = _split(text)
-        found = [
+        matches = [
             (stored, name) for stored in self._stored(topology) if name in getattr(stored.topology, section)
         ]
-        if not found:
+        if not matches:
             names = {key for stored in self.intent.values() for key in getattr(stored.topology, section)}
             raise NotFound(f"{noun} '{text}' does not exist", _remedy(name, names, f"{noun}s"))
-        return found
+        return matches
 
 
 def _split(text: str) -> tuple[str | None, str]:
-    """'two-tenants/red' -> its topology and its name."""
+    """Split a text such as 'two-tenants/red' into the topology (None if omitted) and the name."""
     topology, slash, name = text.rpartition("/")
     return (topology if slash else None), name
 

@@ -1,6 +1,6 @@
-"""Headers of one packet from text in Open vSwitch's match syntax, and back: ovs-fields(7). Pure.
+"""Parse packet headers that are written in the match syntax of Open vSwitch (ovs-fields(7)).
 
-What is given goes to Open vSwitch as it is named here, so nothing passes that is not known as a field.
+The parsed headers are passed on to Open vSwitch, so the parser rejects every unknown field.
 """
 
 from __future__ import annotations
@@ -11,19 +11,22 @@ from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.pipeline.registers import REGISTERS
 
 Headers = dict[str, str]
-"""Fields by one name each ('nw_src', never 'ip_src'), protocols' words with ''."""
+"""`Headers` maps the canonical name of each field ('nw_src', never 'ip_src') to its value.
+
+A protocol keyword such as 'tcp' has the empty string as its value.
+"""
 
 MAX_TEXT_LENGTH = 4096
-"""Characters; all fields that there are take half of it."""
+"""A packet description may have this many characters, twice as many as all fields together need."""
 
 _SIX = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
 _WORDS = {(str(ethernet), str(number)): word for word, (ethernet, number) in PROTOCOLS.items() if number}
 _INNER = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
-"""Prefixes of fields that a packet has only inside a switch."""
+"""Fields with these prefixes are switch metadata, not packet headers."""
 
 
 def headers_of(text: str) -> Headers:
-    """'tcp,ip_src=10.1.0.22,tcp_dst=80' as headers of one packet. Raises UserError."""
+    """Parse a text such as 'tcp,ip_src=10.1.0.22,tcp_dst=80'. Raise UserError if it is invalid."""
     known_fields([port_apart(text)[0]])
     words = [word.strip() for word in text.split(",") if word.strip()]
     protocols = {word for word in words if word in PROTOCOLS}
@@ -36,9 +39,10 @@ def headers_of(text: str) -> Headers:
 
 
 def port_apart(text: str) -> tuple[str, str]:
-    """The text without in_port, and its value: it may be a device's name, which is no field's value.
+    """Return a packet description without its in_port field, and the value of in_port.
 
-    Raises UserError where the text is too long for a packet's headers.
+    The value may be a device name, which the field parser would reject. Raise UserError if the description is
+    too long.
     """
     if len(text) > MAX_TEXT_LENGTH:
         raise UserError(
@@ -72,7 +76,10 @@ def _named(name: str, value: str, protocols: set[str]) -> str:
 
 
 def _with_word(headers: Headers) -> Headers:
-    """The protocol as a word: without it, Open vSwitch refuses `tcp_dst`."""
+    """Replace dl_type and nw_proto with a protocol keyword such as 'tcp', if a keyword exists.
+
+    Open vSwitch rejects `tcp_dst` without the keyword.
+    """
     try:
         pair = str(int(headers["dl_type"], 0)), str(int(headers["nw_proto"], 0))
     except (KeyError, ValueError):
@@ -84,18 +91,18 @@ def _with_word(headers: Headers) -> Headers:
 
 
 def protocol_word(headers: Headers) -> str:
-    """'tcp', 'icmp6', 'arp', ...: of the packet; '' where it says none."""
-    inner = [word for word in headers if word in PROTOCOLS and PROTOCOLS[word][1] is not None]
-    return next(iter((*inner, *(word for word in headers if word in PROTOCOLS))), "")
+    """Return the packet's protocol keyword, such as 'tcp' or 'arp', or '' if the headers have none."""
+    ip_protocols = [word for word in headers if word in PROTOCOLS and PROTOCOLS[word][1] is not None]
+    return next(iter((*ip_protocols, *(word for word in headers if word in PROTOCOLS))), "")
 
 
 def of_version(protocol: str, version: int) -> str:
-    """'tcp' -> 'tcp6' of IP version 6."""
+    """Return the protocol keyword for an IP version, for example 'tcp6' for TCP over IPv6."""
     return _SIX[protocol] if version == 6 else protocol
 
 
 def known_of(headers: Headers) -> KnownFields:
-    """What is known of a packet that Open vSwitch printed, without fields that are unknown here."""
+    """Convert headers that Open vSwitch printed to values and masks. Skip unsupported fields."""
     return known_fields(
         f"{name}={value}" if value else name
         for name, value in headers.items()
@@ -104,7 +111,7 @@ def known_of(headers: Headers) -> KnownFields:
 
 
 def compatible(first: KnownFields, second: KnownFields) -> bool:
-    """Whether some packet may be both."""
+    """Check whether a single packet can satisfy both sets of field values."""
     return all(
         any(not (a.value ^ b.value) & a.mask & b.mask for a in parts for b in second[field])
         for field, parts in first.items()

@@ -1,8 +1,8 @@
-"""Find the flows that a packet hits: in each table the matching one of highest priority. Pure.
+"""Find the flows that a packet hits: the matching flow with the highest priority in each table.
 
-Some fields of the packet are mostly unknown: registers, and the ingress port. Flows that differ only in those
-all stay, for each may be hit. A flow is left out only where it is shadowed: every packet that matches it also
-matches one of higher priority.
+The registers and the ingress port of the packet are usually unknown. If flows differ only in unknown fields,
+the packet may hit any of the flows, so the result contains them all. A matching flow is omitted only if it is
+shadowed, which means that every packet that matches it also matches a flow of higher priority.
 """
 
 from __future__ import annotations
@@ -20,16 +20,24 @@ from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
 
 FieldMatches = Mapping[int, tuple[int, int]]
-"""Field, as in `KnownFields` -> value and mask."""
+"""`FieldMatches` maps the OXM class and number of each matched field to a value and a mask."""
 
-_FULL = {header & ~0x1FF: one.full for one in FIELDS.values() for header in (one.header, one.action_header)}
+_FULL = {
+    header & ~0x1FF: field.full for field in FIELDS.values() for header in (field.header, field.action_header)
+}
 _CONJ_ID = CONJ_ID.header & ~0x1FF
 _CONJUNCTION = b"".join(part for part in conjunction(0, 1, 2).parts if isinstance(part, bytes))[:10]
-"""What the action begins with; clause, number of clauses and id follow."""
+"""An encoded `conjunction` action begins with these bytes.
+
+The clause number, the number of clauses and the conjunction ID follow.
+"""
 
 
 class _Clause(NamedTuple):
-    """A flow that is one condition of a conjunctive match (ovs-fields(7)), and is never hit itself."""
+    """A flow that is one clause of a conjunctive match (ovs-fields(7)).
+
+    A packet never hits such a flow directly.
+    """
 
     number: int
     of: int
@@ -38,35 +46,40 @@ class _Clause(NamedTuple):
 
 
 def hits(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
-    """The flows of a bridge that a packet of which this is known may hit: in most tables one."""
-    fitting = [(key, value) for key, value in flows if would_match(key[3:], known)]
-    certain = {field: _certain(field, known) for field in known}
+    """Return the flows that a packet with the known fields may hit, usually one flow per table."""
+    matching_flows = [(key, value) for key, value in flows if would_match(key[3:], known)]
+    known_bits = {field: _certain(field, known) for field in known}
     clauses = defaultdict[tuple[int, int], list[_Clause]](list)
-    possible = list[FlowKey]()
-    for key, value in fitting:
+    regular_flows = list[FlowKey]()
+    for key, value in matching_flows:
         parts = list(_conditions(value))
-        for clause, of, conj_id in parts:
-            wants = _unknown(_wants(key), certain)
-            clauses[table_id(key), conj_id].append(_Clause(clause, of, priority(key), wants))
+        for clause, clause_count, conj_id in parts:
+            open_matches = _unknown(_wants(key), known_bits)
+            clauses[table_id(key), conj_id].append(_Clause(clause, clause_count, priority(key), open_matches))
         if not parts:
-            possible.append(key)
+            regular_flows.append(key)
     shadowing = _Before()
     candidates = list[FlowKey]()
-    for key in possible:
-        wants = dict(_unknown(_wants(key), certain))
-        conjunctive = _CONJ_ID in wants
-        conj_id, _ = wants.pop(_CONJ_ID, (0, 0))
-        met = clauses[table_id(key), conj_id]
-        if conjunctive and len({clause_flow.number for clause_flow in met}) < (met[0].of if met else 1):
-            continue  # one of its conditions has no flow that would match
+    for key in regular_flows:
+        open_matches = dict(_unknown(_wants(key), known_bits))
+        conjunctive = _CONJ_ID in open_matches
+        conj_id, _ = open_matches.pop(_CONJ_ID, (0, 0))
+        matching_clauses = clauses[table_id(key), conj_id]
+        if conjunctive and len({clause_flow.number for clause_flow in matching_clauses}) < (
+            matching_clauses[0].of if matching_clauses else 1
+        ):
+            continue  # The packet matches no flow for at least one clause of the conjunction.
         candidates.append(key)
-        if not conjunctive or _all_met(met, priority(key), wants):
-            shadowing.add(key, wants)
+        if not conjunctive or _all_met(matching_clauses, priority(key), open_matches):
+            shadowing.add(key, open_matches)
     return frozenset(key for key in candidates if not shadowing.takes(key))
 
 
 class _Before:
-    """Flows by table and matched fields; those that match the same fields are one look-up."""
+    """An index that detects flows that are shadowed by flows of higher priority.
+
+    The index groups flows by table and by matched fields, so that each group needs only one lookup.
+    """
 
     def __init__(self) -> None:
         self._tables = defaultdict[int, dict[tuple[tuple[int, int], ...], dict[tuple[int, ...], int]]](dict)
@@ -79,11 +92,13 @@ class _Before:
         highest[values] = max(priority(key), highest.get(values, 0))
 
     def takes(self, key: FlowKey) -> bool:
-        """Whether a flow is shadowed: every packet that matches it matches one of higher priority, too."""
-        wants = _wants(key)
+        """Check whether every packet that matches a flow also matches a flow of higher priority."""
+        matches = _wants(key)
         for shape, highest in self._tables[table_id(key)].items():
-            values_of_shape = [wants.get(field, (0, 0)) for field, _ in shape]
-            if any(mask & ~had for (_, mask), (_, had) in zip(shape, values_of_shape, strict=True)):
+            values_of_shape = [matches.get(field, (0, 0)) for field, _ in shape]
+            if any(
+                mask & ~flow_mask for (_, mask), (_, flow_mask) in zip(shape, values_of_shape, strict=True)
+            ):
                 continue
             values = tuple(value & mask for (_, mask), (value, _) in zip(shape, values_of_shape, strict=True))
             if highest.get(values, 0) > priority(key):
@@ -92,7 +107,10 @@ class _Before:
 
 
 def _all_met(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
-    """Whether a packet with these wants certainly meets a flow of each condition, at this priority."""
+    """Check whether a packet that matches `wants` satisfies every clause of a conjunctive match.
+
+    Only clause flows with the priority `level` count.
+    """
     met = {
         clause_flow.number: clause_flow.of
         for clause_flow in clauses
@@ -102,21 +120,21 @@ def _all_met(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> boo
 
 
 def _wants(key: FlowKey) -> FieldMatches:
-    """All that a flow matches on."""
-    wants = {}
+    """Return the value and the mask of each field that a flow matches."""
+    matches = {}
     for field, value, mask in oxm_fields(key[3:]):
-        wants[field] = value, _FULL.get(field, -1) if mask < 0 else mask
-    return wants
+        matches[field] = value, _FULL.get(field, -1) if mask < 0 else mask
+    return matches
 
 
 def _unknown(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
-    """The part of a match that the known fields of the packet leave open."""
+    """Return the part of a match that tests bits whose value in the packet is unknown."""
     open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
 
 
 def _certain(field: int, known: KnownFields) -> int:
-    """Bits of a field that have one value, whichever of its parts holds."""
+    """Return a mask of the bits that are known and equal in all possible values of a field."""
     parts = known[field]
     return reduce(and_, (alternative.mask for alternative in parts)) & ~reduce(
         or_, (alternative.value ^ parts[0].value for alternative in parts)
@@ -124,7 +142,7 @@ def _certain(field: int, known: KnownFields) -> int:
 
 
 def _conditions(value: FlowValue) -> Iterator[tuple[int, int, int]]:
-    """(clause, number of clauses, id) of each conjunction among a flow's actions."""
+    """Yield the clause number, the clause count and the ID of each `conjunction` action of a flow."""
     offset = value.find(_CONJUNCTION)
     while offset >= 0:
         yield unpack_from(">BBI", value, offset + len(_CONJUNCTION))

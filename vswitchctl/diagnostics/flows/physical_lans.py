@@ -1,4 +1,4 @@
-"""The uplinks of other hosts at which a frame comes in that one host sends to a physical LAN. Pure."""
+"""Find the uplinks of other hosts that receive a frame that one host sends to a physical LAN."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.topology.queries.nat import sharing_routers
 
 
 class LanPaths:
-    """Of one topology; paths of a network are computed once."""
+    """The paths across the physical LANs of one topology. The paths of each network are cached."""
 
     def __init__(self, stored: Stored) -> None:
         self._topology = stored.topology
@@ -19,10 +19,10 @@ class LanPaths:
         self._paths: dict[str, Forwarding] = {}
 
     def beyond(self, uplink: str, vid: int | None, mac: str) -> Iterator[tuple[str, str]]:
-        """(bridge, uplink) of the others that get a frame for this MAC address. vid: its VLAN tag.
+        """Yield the bridge and the uplink of each other host that receives a frame sent to `mac`.
 
-        A switch learns where machines are: one that is declared gets the frame at one uplink, and one that is
-        not is outside.
+        `vid` is the VLAN tag of the frame. A physical switch learns MAC addresses, so a frame for a declared
+        endpoint arrives at only one uplink. An undeclared MAC address is assumed to be outside the topology.
         """
         network = self._network(uplink, vid)
         lans: Mapping[str, str] = self._links.lans.get(network or "", {})
@@ -31,15 +31,18 @@ class LanPaths:
         paths = self._paths.get(network)
         if paths is None:
             paths = self._paths[network] = forwarding(self._topology, network, self._links)
-        group = bool(int(mac[:2], 16) & 1)
-        to = None if group else self._switch(network, mac, paths)
-        for other, lan in lans.items():
-            bridge = paths.attached.get(other)
-            if bridge is None or other == uplink or lan != lans[uplink]:
+        is_multicast = bool(int(mac[:2], 16) & 1)
+        target_switch = None if is_multicast else self._switch(network, mac, paths)
+        for peer_uplink, lan in lans.items():
+            bridge = paths.attached.get(peer_uplink)
+            if bridge is None or peer_uplink == uplink or lan != lans[uplink]:
                 continue
-            behind = to is not None and (bridge == to or paths.next_hop.get((bridge, to), other) != other)
-            if group or behind or mac == self._topology.lan_gateway_mac(network, other):
-                yield bridge, other
+            leads_to_target = target_switch is not None and (
+                bridge == target_switch
+                or paths.next_hop.get((bridge, target_switch), peer_uplink) != peer_uplink
+            )
+            if is_multicast or leads_to_target or mac == self._topology.lan_gateway_mac(network, peer_uplink):
+                yield bridge, peer_uplink
 
     def translators(self, uplink: str, vid: int | None, fields: Mapping[str, str]) -> list[tuple[str, str]]:
         """Return the bridge and the uplink of each other host that may perform NAT for a frame.
@@ -73,6 +76,10 @@ class LanPaths:
         return node.network if vid is None else next((n for n, tag in node.trunk.items() if tag == vid), None)
 
     def _switch(self, network: str, mac: str, paths: Forwarding) -> str | None:
-        """The switch of the endpoint with this MAC address."""
-        ends = ((end, at) for end, at in paths.attached.items() if self._topology.interface(end) is not None)
-        return next((at for end, at in ends if self._topology.endpoint_mac(end) == mac), None)
+        """Return the switch to which the endpoint with this MAC address is attached, or None."""
+        ends = (
+            (end, switch)
+            for end, switch in paths.attached.items()
+            if self._topology.interface(end) is not None
+        )
+        return next((switch for end, switch in ends if self._topology.endpoint_mac(end) == mac), None)

@@ -1,4 +1,4 @@
-"""Filter, sort and paginate flows, and make their API views. Pure: flows in, views out, one at a time."""
+"""Filter, sort and paginate flows, and convert them to API views one at a time."""
 
 from __future__ import annotations
 
@@ -31,19 +31,22 @@ from vswitchctl.topology.nearest import one_of
 Drift = Literal["", "missing", "differs", "stale"]
 
 FlowTest = Callable[[FlowKey, bytes], bool]
-"""Whether a flow, as key and value, is selected."""
+"""A `FlowTest` receives the key and the value of a flow, and returns whether the query selects it."""
 
 MAX_CACHED_TEXTS = 4096
-"""Maximum number of texts cached while a query is answered."""
+"""One query caches at most this many descriptions of flow actions."""
 
 _OWNER = cookies.without_rule((1 << 64) - 1)
 
 WINDOW = 1.0
-"""Seconds over which rates are measured where they are asked for without a window."""
+"""Rates are measured over this many seconds if the query does not specify a window."""
 
 
 class FoundFlow(NamedTuple):
-    """A flow that was asked for. drift: of source=diff, see `FlowView`."""
+    """A flow that matches a query.
+
+    If the query has source=diff, `drift` says how the flow differs from the desired state (see `FlowView`).
+    """
 
     bridge: str
     flow: CountedFlow
@@ -51,11 +54,14 @@ class FoundFlow(NamedTuple):
 
 
 Rates = Mapping[tuple[str, FlowKey], CountedFlow]
-"""Earlier counters, by bridge and key."""
+"""`Rates` maps a bridge and a flow key to the earlier counters from which rates are computed."""
 
 
 class Selection:
-    """A query as tests of flows, cheapest first. Raises NotFound and UserError where it makes no sense."""
+    """The filters of a flow query, ordered so that the cheapest filter runs first.
+
+    The constructor raises NotFound or UserError if the query is invalid.
+    """
 
     def __init__(self, query: FlowQuery, names: HostNames) -> None:
         self._query = query
@@ -69,18 +75,18 @@ class Selection:
         self._cookie = None if query.cookie is None else _cookie(query.cookie)
         self._known: KnownFields = known_fields(query.match)
         self._packet: KnownFields = {} if query.packet is None else known_fields([query.packet], whole=True)
-        asked = (
+        name_lookups = (
             (query.tenant, names.tenant),
             (query.network, names.network),
             (query.port, names.port),
             (query.acl, names.acl),
             (query.entity, self._entity),
         )
-        self._scopes = [find(text) for text, find in asked if text is not None]
+        self._scopes = [find(text) for text, find in name_lookups if text is not None]
 
     @property
     def bridges(self) -> tuple[str, ...]:
-        """Bridges that may have such flows."""
+        """Return the bridges that may have flows that match the query."""
         names, query = self._names, self._query
         if query.topology is not None:
             names.topology(query.topology)
@@ -93,9 +99,10 @@ class Selection:
         )
 
     def on(self, bridge: str, flows: Iterable[tuple[FlowKey, FlowValue]] | None = None) -> FlowTest:
-        """All conditions as one test, for flows of one bridge.
+        """Return a function that tests a flow of this bridge against all filters of the query.
 
-        flows: all that it has, where those are wanted that the packet hits; else all that would match it.
+        If the query describes a packet, the function selects all flows that match the packet. To select only
+        the flows that the packet hits, pass all flows of the bridge as `flows`.
         """
         tests: list[FlowTest] = []
         topology = self._names.bridge(bridge).owner.topology
@@ -114,7 +121,7 @@ class Selection:
         return _all(tests)
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
-        """First 6 bytes of the cookies of all selected flows; None where others may be selected, too."""
+        """Return the 6-byte cookie prefixes to which the query is limited, or None if there is no limit."""
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
         alternatives = [_owners(scope) for scope in scopes]
         if self._cookie is not None and self._cookie[1] & _OWNER == _OWNER:
@@ -122,7 +129,10 @@ class Selection:
         return frozenset.intersection(*alternatives) if alternatives else None
 
     def _entity(self, text: str) -> Scope:
-        """'two-tenants/networks/red-web', or 'networks/red-web' of any topology."""
+        """Select the flows of an entity such as 'two-tenants/networks/red-web'.
+
+        A name without a topology, such as 'networks/red-web', selects the entity in every topology.
+        """
         names = self._names.intent
         topology, _, entity = text.partition("/")
         owners = [Owner(topology, entity)] if topology in names else [Owner(name, text) for name in names]
@@ -130,7 +140,7 @@ class Selection:
 
 
 def _table_ids(text: str) -> frozenset[int]:
-    """By names or numbers, with commas."""
+    """Convert a comma-separated list of table names or table numbers to table IDs."""
     ids = {table.name: table.id for table in installed_tables().values()}
     table_ids = set()
     for word in text.split(","):
@@ -149,8 +159,8 @@ def _table_ids(text: str) -> frozenset[int]:
 def _cookie(text: str) -> tuple[int, int]:
     value, slash, mask = text.partition("/")
     try:
-        cookie_value = int(mask, 0) if slash else (1 << 64) - 1
-        return int(value, 0) & cookie_value, cookie_value
+        mask_bits = int(mask, 0) if slash else (1 << 64) - 1
+        return int(value, 0) & mask_bits, mask_bits
     except ValueError:
         raise UserError(
             f"'{text}' is not a valid flow cookie",
@@ -159,7 +169,10 @@ def _cookie(text: str) -> tuple[int, int]:
 
 
 def _all(tests: Sequence[FlowTest]) -> FlowTest:
-    """One test of all. Each flow is tested: a generator for each would be most of the time."""
+    """Combine several tests into one test that passes only if all of them pass.
+
+    The function avoids `all()`, because creating a generator for each flow would dominate the run time.
+    """
     if not tests:
         return lambda key, value: True
     first = tests[0]
@@ -170,15 +183,22 @@ def _all(tests: Sequence[FlowTest]) -> FlowTest:
 
 
 def _of_rule(number: int, stored: Stored) -> FlowTest:
-    """Flows' values begin with their cookies, where rules of ACLs have their places, others their numbers."""
+    """Return a test that selects the flows of the rule with this number.
+
+    An encoded flow value begins with the cookie. The cookie of an ACL rule contains the rule's ID from
+    `stored.places`. The cookie of any other rule contains the rule number itself.
+    """
     rules = [
         (rule_cookie.number, rule_cookie.cookie.to_bytes(8, "big"))
         for rule_cookie in cookies.rules_of(stored.topology, stored.places)
     ]
     marks, acls = {mark for rule, mark in rules if rule == number}, {mark[:6] for _, mark in rules}
-    numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}  # of a router, in any list
+    # For a router, the number can refer to a route, a floating IP or a port forward.
+    numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
     rule_bytes = {
-        one.to_bytes(cookies.RULE_BITS // 8, "big") for one in numbers if not one >> cookies.RULE_BITS
+        rule_id.to_bytes(cookies.RULE_BITS // 8, "big")
+        for rule_id in numbers
+        if not rule_id >> cookies.RULE_BITS
     }
     return lambda key, value: value[:8] in marks or (value[6:8] in rule_bytes and value[:6] not in acls)
 
@@ -196,9 +216,13 @@ def _matching(known: KnownFields) -> FlowTest:
 
 
 def _in_scope(scope: Scope, bridge: str, topology: str) -> FlowTest:
-    """Flows of its owners, and those that match or load a network or a port of it."""
+    """Return a test that selects the flows that relate to the objects in `scope`.
+
+    A flow passes if one of the entities owns it. A flow also passes if it matches one of the networks or
+    ports, or loads the network or port into a register.
+    """
     owned = _owners(scope)
-    tags = [tag for of, tag in scope.tags if of == topology]
+    tags = [tag for tag_topology, tag in scope.tags if tag_topology == topology]
     ports = scope.ports.get(bridge, frozenset())
     if not tags and not ports:
         return lambda key, value: value[:6] in owned
@@ -226,17 +250,20 @@ def _owners(scope: Scope) -> frozenset[bytes]:
 
 
 def _loaded(bits: Bits, value: int) -> bytes:
-    """The bytes of the action in a flow."""
+    """Return the encoded action that loads `value` into the given register bits."""
     return b"".join(part for part in load(bits, value).parts if isinstance(part, bytes))
 
 
 def differences(desired: FlowTable, observed: Iterable[CountedFlow]) -> Iterator[tuple[CountedFlow, Drift]]:
-    """Drift: flows that are not as declared, and how; without foreign and learned ones."""
+    """Yield each flow that differs from the desired state, together with the kind of difference.
+
+    An extra flow is ignored if the switch learned it or another program installed it.
+    """
     missing = dict(desired)
     for flow in observed:
-        mark = cookie(flow.value)
+        flow_cookie = cookie(flow.value)
         declared = missing.pop(flow.key, None)
-        if declared is None and cookies.is_ours(mark) and not cookies.is_learned(mark):
+        if declared is None and cookies.is_ours(flow_cookie) and not cookies.is_learned(flow_cookie):
             yield flow, "stale"
         elif declared is not None and declared != flow.value:
             yield flow, "differs"
@@ -244,12 +271,15 @@ def differences(desired: FlowTable, observed: Iterable[CountedFlow]) -> Iterator
 
 
 def counted(key: FlowKey, value: bytes) -> CountedFlow:
-    """A flow that is in no switch."""
+    """Return a flow with zero counters, to represent a flow that was not read from a switch."""
     return CountedFlow(key, value, 0, 0, 0.0)
 
 
 def in_order(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rates) -> Iterator[FoundFlow]:
-    """Sorted and paginated as the query wants; holds all flows only where it must."""
+    """Sort and paginate flows as the query specifies.
+
+    All flows are held in memory only if the query sorts them and has no limit.
+    """
     if query.sort == "none":
         return itertools.islice(flows, query.limit)
     rank = _rank(query.sort, earlier)
@@ -262,13 +292,13 @@ def in_order(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rates) -> It
 
 
 def _rank(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[object, ...]]:
-    first: dict[str, Callable[[FoundFlow], float]] = {
+    sort_keys: dict[str, Callable[[FoundFlow], float]] = {
         "packets": lambda match: -match.flow.packets,
         "bytes": lambda match: -match.flow.octets,
         "age": lambda match: match.flow.seconds,
         "rate": lambda match: -(rates(match, earlier)[0] or 0.0),
     }
-    return _place if sort not in first else lambda match: (first[sort](match), *_place(match))
+    return _place if sort not in sort_keys else lambda match: (sort_keys[sort](match), *_place(match))
 
 
 def _place(match: FoundFlow) -> FlowPlace:
@@ -277,7 +307,10 @@ def _place(match: FoundFlow) -> FlowPlace:
 
 
 def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]:
-    """Packets and bytes a second since the moment before, by the switch's own clock."""
+    """Return the packets and the bytes per second of a flow since its earlier counters were read.
+
+    The elapsed time comes from the age of the flow, which the switch measures.
+    """
     former = earlier.get((match.bridge, match.flow.key))
     if former is None or match.flow.seconds <= former.seconds:
         return None, None
@@ -290,7 +323,10 @@ def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]
 
 @dataclass
 class FlowViewer:
-    """Shows flows of one host. owners: cookie without its rule -> entity, of what is declared now."""
+    """A converter from the flows of one host to API views.
+
+    `owners` maps each cookie, without its rule number, to the currently declared entity that owns the cookie.
+    """
 
     names: HostNames
     owners: Mapping[int, Owner]
@@ -306,8 +342,8 @@ class FlowViewer:
         owner, number = cookies.resolve(decoded.cookie, self.owners) or (None, 0)
         if cookies.is_learned(decoded.cookie):
             owner = self._learned_from(match.bridge, decoded.actions_text)
-        packets, octets = rates(match, self.before)
-        does = self._does(match.bridge, decoded.actions_text)
+        packet_rate, byte_rate = rates(match, self.before)
+        action_description = self._does(match.bridge, decoded.actions_text)
         return FlowView(
             host=self.names.host,
             bridge=match.bridge,
@@ -316,15 +352,15 @@ class FlowViewer:
             priority=decoded.priority,
             match=decoded.match_text,
             actions=decoded.actions_text,
-            words=f"{match_words(decoded.match_text, names)} → {does}",
+            words=f"{match_words(decoded.match_text, names)} → {action_description}",
             cookie=f"0x{decoded.cookie:016x}",
             entity=owner.text if owner is not None else "",
             rule=cookies.shown_rule(owner, number),
             source=self.names.source(owner, number) if owner is not None else None,
             packets=match.flow.packets,
             bytes=match.flow.octets,
-            packets_per_second=packets,
-            bytes_per_second=octets,
+            packets_per_second=packet_rate,
+            bytes_per_second=byte_rate,
             age=round(match.flow.seconds, 3),
             idle_timeout=decoded.idle_timeout,
             hard_timeout=decoded.hard_timeout,
@@ -332,7 +368,7 @@ class FlowViewer:
         ).at(match.flow.key[3:])
 
     def _does(self, bridge: str, actions: str) -> str:
-        """Actions in words, cached: many flows do the same."""
+        """Describe actions in words. The result is cached, because many flows have the same actions."""
         key = bridge, actions
         if key not in self._words:
             if len(self._words) >= MAX_CACHED_TEXTS:
@@ -341,7 +377,7 @@ class FlowViewer:
         return self._words[key]
 
     def _learned_from(self, bridge: str, actions: str) -> Owner | None:
-        """Of a flow that the switch learned: the port that it leads to."""
+        """Return the entity that owns the output port of a flow that the switch learned."""
         port = _LEARNED_PORT.search(actions)
         return None if port is None else self.names.port_owners.get((bridge, int(port[1], 0)))
 

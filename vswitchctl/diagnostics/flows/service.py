@@ -1,4 +1,4 @@
-"""Answer flow queries: from the switch itself, from the desired state, or with their difference (drift)."""
+"""Serve queries for the installed flows, the desired flows, or the differences between the two."""
 
 from __future__ import annotations
 
@@ -30,7 +30,11 @@ _AS_IS: Drift = ""
 
 
 class FlowService:
-    """Thread-safe. Takes no lock of the loop: a query waits for no apply, only for its turn at the switch."""
+    """The service that runs flow queries. It is thread-safe.
+
+    The service takes no lock of the reconciliation loop. A query therefore waits only for access to the
+    switch, and never for an apply to finish.
+    """
 
     def __init__(self, store: Database, loop: LoopHandle) -> None:
         self._store = store
@@ -39,23 +43,32 @@ class FlowService:
         self._names: Callable[[], HostNames | None] = lambda: None
 
     def moment(self) -> tuple[int, int]:
-        """Changes with every apply that a caller may know of: number of passes begun, and of passes over."""
+        """Return the numbers of started and of finished reconciliation passes.
+
+        The pair serves as a version marker, because every apply that a caller can have seen changes it.
+        """
         return self._loop.begun(), self._loop.snapshot().last_pass.number
 
     def names(self) -> HostNames:
-        """Names for the numbers in flows, as of now; concurrent queries share them. Raises Unreachable."""
-        last = self._loop.snapshot().last_pass
-        ovs, towards = last.desired.ovs, last.desired.towards
+        """Return the current names for the numeric IDs in flows.
+
+        Concurrent queries share the result. Raise Unreachable if the current state cannot be read.
+        """
+        last_pass = self._loop.snapshot().last_pass
+        ovs, towards = last_pass.desired.ovs, last_pass.desired.towards
         intent, ofports = self._store.read(), self._loop.ofports()
-        names, given = self._names(), (intent, ovs.bridges, ovs.ports, ofports)
-        known = () if names is None else (names.intent, names.bridges, names.ports, names.ofports)
-        if names is None or not same(known, given) or names.towards != towards:
-            names = HostNames(*given, self._loop.host, towards)
+        names, current_inputs = self._names(), (intent, ovs.bridges, ovs.ports, ofports)
+        cached_inputs = () if names is None else (names.intent, names.bridges, names.ports, names.ofports)
+        if names is None or not same(cached_inputs, current_inputs) or names.towards != towards:
+            names = HostNames(*current_inputs, self._loop.host, towards)
             self._names = weakref.ref(names)
         return names
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
-        """The flows, generated lazily. What can fail fails at once: NotFound, ..."""
+        """Return a lazy iterator over the flows that match a query.
+
+        Errors such as NotFound are raised by this call, not during the iteration.
+        """
         names = self.names()
         selection = Selection(query, names)
         last = self._loop.snapshot().last_pass
@@ -67,7 +80,8 @@ class FlowService:
                 (match.bridge, match.flow.key): match.flow
                 for match in self._found(bridges, query, selection, last)
             }
-            threading.Event().wait(window)  # for the counters, which do not notify
+            # The switch does not announce counter changes, so the query waits and reads the counters again.
+            threading.Event().wait(window)
         selected = in_order(self._found(bridges, query, selection, last), query, earlier)
         viewer = FlowViewer(names, last.desired.cookies, earlier)
         return map(viewer.view, selected)
@@ -75,7 +89,7 @@ class FlowService:
     def _found(
         self, bridges: list[str], query: FlowQuery, selection: Selection, last: Pass
     ) -> Iterator[FoundFlow]:
-        """Reads the switch at once, and filters lazily."""
+        """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
         dumps = {bridge: self._reads(bridge) for bridge in bridges} if query.source != "desired" else {}
 
         def every() -> Iterator[FoundFlow]:
@@ -84,18 +98,20 @@ class FlowService:
                     "observed": ((flow.key, flow.value) for flow in dumps.get(bridge, ())),
                     "desired": last.desired.flows[bridge].entries(),
                 }
-                fits = selection.on(bridge, whole_tables.get(query.source))
+                is_selected = selection.on(bridge, whole_tables.get(query.source))
                 pairs: Iterator[tuple[CountedFlow, Drift]]
                 owners = selection.owners(bridge)
                 if query.source == "observed":
-                    read = dumps[bridge] if owners is None else dumps[bridge].of(owners)
-                    pairs = ((flow, _AS_IS) for flow in read)
+                    observed_flows = dumps[bridge] if owners is None else dumps[bridge].of(owners)
+                    pairs = ((flow, _AS_IS) for flow in observed_flows)
                 elif query.source == "diff":
                     pairs = differences(last.desired.flows[bridge].whole, dumps[bridge])
                 else:
                     pairs = ((counted(*flow), _AS_IS) for flow in last.desired.flows[bridge].entries())
                 yield from (
-                    FoundFlow(bridge, flow, drift) for flow, drift in pairs if fits(flow.key, flow.value)
+                    FoundFlow(bridge, flow, drift)
+                    for flow, drift in pairs
+                    if is_selected(flow.key, flow.value)
                 )
 
         return every()

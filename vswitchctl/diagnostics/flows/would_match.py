@@ -1,7 +1,8 @@
-"""Match flows against a packet with some known headers: parsed from text, compared with OXM bytes. Pure.
+"""Check whether flows can match a packet of which only some headers are known.
 
-Names of fields are those of ovs-fields(7), the newer and the older ones, and of our register bits. A flow
-*would match* where nothing that is known of the packet contradicts it.
+The headers are parsed from text and compared with the OXM encoding of a flow's match. The parser accepts the
+old and the new field names of ovs-fields(7), and the names of vswitchctl's register fields. A flow can match
+if no known header contradicts it.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ ALIASES = {
     "icmp6_type": "icmpv6_type",
     "icmp6_code": "icmpv6_code",
 }
-"""Another name of a field -> the name it has here."""
+"""`ALIASES` maps each alternative field name to the name that vswitchctl uses."""
 
 _TCP, _UDP, _SCTP = f.PROTO_TCP, f.PROTO_UDP, f.PROTO_SCTP
 PROTOCOLS: dict[str, tuple[int, int | None]] = {
@@ -48,34 +49,38 @@ PROTOCOLS: dict[str, tuple[int, int | None]] = {
     "sctp": (f.ETH_TYPE_IPV4, _SCTP),
     "sctp6": (f.ETH_TYPE_IPV6, _SCTP),
 }
-"""Words of ovs-fields(7) that stand for an Ethernet type and an IP protocol."""
+"""Each protocol keyword of ovs-fields(7) stands for an EtherType and, optionally, an IP protocol."""
 
 CT_FLAGS = {
     name: 1 << bit for bit, name in enumerate(("new", "est", "rel", "rpl", "inv", "trk", "snat", "dnat"))
 }
-"""ct_state's words, ovs-fields(7)."""
+"""`CT_FLAGS` maps the name of each ct_state flag to its bit (ovs-fields(7))."""
 
 VID_PRESENT = 0x1000
-"""OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8."""
+"""This bit shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
 
 class MaskedValue(NamedTuple):
-    """Bits of a field that are known: those where the mask has ones."""
+    """A partly known field value. A bit of `value` is known if the same bit of `mask` is set."""
 
     value: int
     mask: int
 
 
 KnownFields = Mapping[int, tuple[MaskedValue, ...]]
-"""Class and number of a field, as in `fields.BY_HEADER` -> what it may be: one of these."""
+"""`KnownFields` maps each field to the values that the field may have in a packet.
+
+The key is the OXM class and number of the field, as in `fields.BY_HEADER`.
+"""
 
 
 def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
-    """'ip_dst=10.1.0.5', 'tcp,tcp_dst=80', ... as what is known of a packet.
+    """Parse texts such as 'ip_dst=10.1.0.5' or 'tcp,tcp_dst=80' into the known fields of a packet.
 
-    whole: a packet of which all is said: without a VLAN tag, no fragment, and the one that opens its
-    connection, unless it says otherwise.
-    Raises UserError that names the word, and what would be right.
+    If `whole` is true, the texts describe a complete packet. By default, such a packet has no VLAN tag, is
+    not a fragment, and opens a new connection.
+
+    For invalid input, raise a UserError that names the invalid term and shows the correct form.
     """
     fields: dict[Field, tuple[MaskedValue, ...]] = {}
     words = [word.strip() for text in texts for word in text.split(",") if word.strip()]
@@ -107,14 +112,14 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
 
 
 OPENING = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], 0x3F)
-"""ct_state +new+trk-est-rel-rpl-inv."""
+"""The first packet of a connection has this ct_state: +new+trk-est-rel-rpl-inv."""
 
 _OF_CONNECTION = {
     f.CT_NW_PROTO: (f.IP_PROTO,),
     f.CT_TP_SRC: (f.TCP_SRC, f.UDP_SRC, f.SCTP_SRC, f.ICMP_TYPE, f.ICMPV6_TYPE),
     f.CT_TP_DST: (f.TCP_DST, f.UDP_DST, f.SCTP_DST, f.ICMP_CODE, f.ICMPV6_CODE),
 }
-"""What a connection takes from the packet that opens it."""
+"""Conntrack copies each of these ct_* fields from a header of the connection's first packet."""
 
 
 def _complete(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
@@ -129,7 +134,7 @@ def _complete(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
 
 
 def _know(fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]) -> None:
-    """Add what is known of a field to what was: both hold."""
+    """Restrict a field to the values that satisfy both its earlier conditions and `parts`."""
     former = fields.get(field, (MaskedValue(0, 0),))
     both = tuple(
         MaskedValue(a.value | b.value, a.mask | b.mask)
@@ -146,15 +151,15 @@ def _know(fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tup
 
 
 def _imply(fields: dict[Field, tuple[MaskedValue, ...]], field: Field) -> None:
-    """Add the field's prerequisites: a packet with ip_dst is IP."""
-    for need in field.prereq:
-        implied = FIELDS[need.field]
-        mask = implied.full if need.mask < 0 else need.mask
-        _know(fields, implied, tuple(MaskedValue(value, mask) for value in sorted(need.values)))
+    """Add the prerequisites of a field. For example, a packet with ip_dst must be an IP packet."""
+    for prerequisite in field.prereq:
+        implied = FIELDS[prerequisite.field]
+        mask = implied.full if prerequisite.mask < 0 else prerequisite.mask
+        _know(fields, implied, tuple(MaskedValue(value, mask) for value in sorted(prerequisite.values)))
 
 
 def _field_part(name: str, text: str, protocol: int | None) -> tuple[Field, MaskedValue]:
-    """The field that a name and its value mean, and the bits of it."""
+    """Parse a field name and its value, and return the field and the masked value."""
     if name in REGISTERS:
         bits = REGISTERS[name]
         value, mask = _integers(name, text, bits.width)
@@ -221,7 +226,7 @@ def _fragment(text: str) -> MaskedValue | None:
 
 
 def _ct_state(text: str) -> MaskedValue:
-    """'+trk-inv', or 'trk|new'. Raises KeyError on another word."""
+    """Parse a ct_state such as '+trk-inv' or 'trk|new'. Raise KeyError for an unknown flag."""
     value = mask = 0
     for word in text.replace("|", "+").replace("+", " +").replace("-", " -").split():
         bit = CT_FLAGS[word.lstrip("+-")]
@@ -231,7 +236,7 @@ def _ct_state(text: str) -> MaskedValue:
 
 
 def _mac(text: str) -> MaskedValue:
-    """Raises ValueError."""
+    """Parse a MAC address with an optional mask. Raise ValueError if the text is invalid."""
     address, slash, mask = text.partition("/")
     octets = [bytes.fromhex(part.replace(":", "")) for part in ((address, mask) if slash else (address,))]
     if any(len(part) != 6 for part in octets) or address.count(":") != 5:
@@ -241,7 +246,7 @@ def _mac(text: str) -> MaskedValue:
 
 
 def _integers(name: str, text: str, bits: int) -> MaskedValue:
-    """A number, decimal or hex, and maybe a mask. Raises UserError."""
+    """Parse a decimal or hexadecimal number with an optional mask. Raise UserError if it is invalid."""
     full = (1 << bits) - 1
     value, slash, mask = text.partition("/")
     try:
@@ -260,7 +265,11 @@ def _integers(name: str, text: str, bits: int) -> MaskedValue:
 
 
 def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
-    """(class and number, value, mask) of each field of a flow's match; a full mask is -1. Raises nothing."""
+    """Yield the ID, the value and the mask of each field in an OXM-encoded match.
+
+    The ID consists of the OXM class and the field number. The mask is -1 for an exact match. Malformed input
+    raises no exception.
+    """
     offset, end = 0, len(oxm)
     while offset + 4 <= end:
         header = int.from_bytes(oxm[offset : offset + 4], "big")
@@ -278,7 +287,7 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
 
 
 def would_match(oxm: bytes, known: KnownFields) -> bool:
-    """Whether a flow with this match would match some packet of which this is known."""
+    """Check whether an OXM-encoded match accepts at least one packet that has the known fields."""
     for field, value, mask in oxm_fields(oxm):
         parts = known.get(field)
         if parts is not None and all((value ^ part.value) & mask & part.mask for part in parts):
