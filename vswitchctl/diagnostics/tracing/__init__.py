@@ -1,1 +1,1 @@
-"""The path of a packet through the switches, the verdict on it, and packets that are dropped."""
+"""Trace the path of a packet through the switches, and explain why packets are delivered or dropped."""

@@ -1,8 +1,8 @@
-"""Remark on traces over Linux bridges: the host's firewall may drop there what the switch forwards.
+"""Warn in a trace that the host's firewall may drop a packet inside a Linux bridge.
 
-While br_netfilter is loaded, iptables and ip6tables see bridged frames ("Netfilter" in Linux'
-Documentation/networking/bridge.rst), unless bridge-nf-call-iptables and bridge-nf-call-ip6tables are 0.
-`vswitchctl doctor` has the remedy.
+While br_netfilter is loaded, iptables and ip6tables filter bridged frames, unless bridge-nf-call-iptables and
+bridge-nf-call-ip6tables are 0. See "Netfilter" in Documentation/networking/bridge.rst of Linux. `vswitchctl
+doctor` shows how to fix the problem.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from vswitchctl.model.topology import LinuxBridge
 from vswitchctl.model.views.trace import TraceView
 
 SYSCTLS = Path("/proc/sys/net/bridge")
-"""Of this host; it exists while br_netfilter is loaded."""
+"""This sysctl directory exists only while the br_netfilter module is loaded."""
 
 
 def with_remark(view: TraceView, source: Sender, to: Sender | None, host: str) -> TraceView:
-    """Add a remark where the packet arrives by a Linux bridge of this host that the firewall sees."""
+    """Add a warning if a delivered packet crosses a local Linux bridge that the firewall filters."""
     names = {source.via or source.end}
     if to is not None:
         names.add(to.via or to.end)
@@ -42,7 +42,7 @@ def with_remark(view: TraceView, source: Sender, to: Sender | None, host: str) -
 
 
 def _seen(packet: str) -> bool:
-    """Whether the firewall sees such packets in Linux bridges."""
+    """Check whether the firewall filters packets of this packet's IP version in Linux bridges."""
     name = "ip6tables" if "ipv6_dst=" in packet else "iptables" if "nw_dst=" in packet else ""
     try:
         return (SYSCTLS / f"bridge-nf-call-{name}").read_text().strip() == "1"

@@ -1,7 +1,7 @@
-"""Determine the state that conntrack would give to a traced packet. Pure.
+"""Determine the state that conntrack would give to a traced packet.
 
-Open vSwitch's own trace leaves this state to its user. The state comes from the entry of the packet's
-connection if conntrack has one, or from what the user says about the connection.
+`ofproto/trace` does not look up the state, so its caller must supply it. The state comes from the conntrack
+entry of the packet's connection, or from the user's description of the connection.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from vswitchctl.topology.nearest import one_of
 
 
 class GivenConnection(NamedTuple):
-    """The packet's connection, as the user describes it.
+    """The connection of a traced packet, as the user describes it.
 
-    `state` is empty if conntrack decides the state. `opened` is the packet that opened the connection, or
-    None if that packet is like the traced one. `error` is true for an ICMP error about the connection.
+    `state` is empty if conntrack decides the state. `opened` is the 5-tuple of the connection's first packet,
+    or None to use the 5-tuple of the traced packet. `error` is true for an ICMP error about the connection.
     """
 
     state: str = ""
@@ -39,7 +39,10 @@ class GivenConnection(NamedTuple):
 
 
 def state_of(text: str) -> str:
-    """Convert a ct_state ('est+trk', '+est-rpl+trk' or 'est|trk') for a trace. Raises UserError."""
+    """Normalise a ct_state such as 'est+trk' or '+est-rpl+trk' to the form 'est|trk'.
+
+    Raise UserError for an unknown flag.
+    """
     words = text.replace("|", "+").replace("+", " +").replace("-", " -").split()
     flags = [word.lstrip("+") for word in words if not word.startswith("-")]
     for flag in [word.lstrip("+-") for word in words]:
@@ -53,7 +56,10 @@ def state_of(text: str) -> str:
 def look_up(
     connection: Connection, given: GivenConnection | None, zone: int, entries: Callable[[], Iterable[str]]
 ) -> ConntrackLookup:
-    """Return the state and the mark of a packet's connection. `entries` reads the entries of the zone."""
+    """Return the conntrack state and the conntrack mark of a packet's connection.
+
+    `entries` is a function that reads the conntrack entries of the zone.
+    """
     if given is None:
         # Each echo request has its own identifier, so it never belongs to an existing entry.
         entry = None if connection[0] in ICMP_PROTOCOLS else _find_entry(entries(), connection)

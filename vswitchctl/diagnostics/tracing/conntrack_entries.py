@@ -1,4 +1,4 @@
-"""Find the connection of a traced packet in the output of dpctl/dump-conntrack. Pure."""
+"""Find the connection of a traced packet in the output of dpctl/dump-conntrack."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|t
 RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"
 
 Connection = tuple[str, str, str, str, str]
-"""The protocol number, the addresses and the ports of a connection's first packet. For ICMP, the type and the
-code replace the ports."""
+"""A `Connection` holds the protocol number, the addresses and the ports of the first packet.
+
+For ICMP, the type and the code replace the ports.
+"""
 
 _TUPLE = re.compile(
     r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"
@@ -32,8 +34,8 @@ def of_connection(line: str, connection: Connection) -> tuple[str, int] | None:
         return None
     for side, *match in _TUPLE.findall(line):
         if [text for text in match if text] == ends:
-            marked = re.search(r",mark=(\d+)", line)
-            mark = int(marked[1]) if marked else 0
-            opened = (side == "orig") != bool(mark & CARRIED)
-            return (ESTABLISHED if opened else REPLY), mark & ~(CARRIED | RENEWED)
+            mark_match = re.search(r",mark=(\d+)", line)
+            mark = int(mark_match[1]) if mark_match else 0
+            is_original_direction = (side == "orig") != bool(mark & CARRIED)
+            return (ESTABLISHED if is_original_direction else REPLY), mark & ~(CARRIED | RENEWED)
     return None

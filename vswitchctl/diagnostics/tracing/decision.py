@@ -1,4 +1,4 @@
-"""The decision on a traced packet, and the facts with which a feature explains that decision."""
+"""Define the verdict on a traced packet, and the data that features need to explain the verdict."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ from vswitchctl.pipeline.trace_text import TraceStep
 
 
 class Decision(NamedTuple):
-    """A verdict. `decided` is the step that decided, if any. `reason` says why that step drops the packet."""
+    """The verdict on a traced packet.
+
+    `decided` is the index of the trace step that determined the verdict, if there is such a step. `reason`
+    says why that step drops the packet.
+    """
 
     verdict: Verdict
     sentence: str
@@ -28,7 +32,7 @@ class Decision(NamedTuple):
 
 
 class FlowOrigins:
-    """Finds the entity and the rule from which a flow was compiled.
+    """A lookup for the topology entity and the rule from which a flow was compiled.
 
     `owners` maps each cookie, without its rule number, to an entity.
     """

@@ -1,4 +1,4 @@
-"""Ingress port of a traced packet: of an end, an uplink, a Linux bridge, any port. Pure."""
+"""Find the bridge port through which a traced packet enters Open vSwitch."""
 
 from __future__ import annotations
 
@@ -21,10 +21,13 @@ from vswitchctl.topology.queries.virtual_ips import floating_last
 
 @dataclass(frozen=True)
 class Sender:
-    """A sender, and the port by which its packets enter a bridge of ours.
+    """The source of a packet, and the port through which the packet enters a managed bridge.
 
-    end: its name, 'web1:eth0', 'wan', 'lan0' or a device. via: the Linux bridge before. entity: of what is no
-    end of the topology. inside: its network, where it is no end and in one alone.
+    `end` is the name of the source: an endpoint ('web1:eth0'), a node ('wan', 'lan0') or a device. `via` is
+    the Linux bridge between the source and the port, if there is one.
+
+    Two fields are set only if the source is not an endpoint. `entity` is the path of the source in the
+    topology. `inside` is the network of the source, if that network is unambiguous.
     """
 
     stored: Stored
@@ -52,7 +55,11 @@ class Sender:
         return self.topology.endpoint_mac(self.end)
 
     def mac_of(self, address: str) -> str:
-        """Its source MAC for an address: a virtual one (VRRP) where that alone is `allowed`."""
+        """Return the source MAC address that the sender uses with an IP address.
+
+        The result is a virtual MAC address (VRRP) if the interface's `allowed` list permits the IP address
+        only together with that MAC address.
+        """
         interface = self.topology.interface(self.end) if self.is_end else None
         if interface is None or not address or address in self.addresses(ip_address(address).version):
             return self.mac
@@ -74,12 +81,15 @@ class Sender:
 
     @property
     def own(self) -> tuple[str, ...]:
-        """Its addresses, with their subnets."""
+        """Return the IP addresses of the sender, with their prefix lengths."""
         interface = self.topology.interface(self.end) if self.is_end else None
         return () if interface is None else interface.ip
 
     def addresses(self, version: int) -> list[str]:
-        """Floating ones come last: another interface may have them."""
+        """Return the sender's addresses of one IP version.
+
+        Virtual IPs come last, because another interface may currently hold them.
+        """
         return [text for text in self._ordered if ip_address(text).version == version]
 
     @cached_property
@@ -88,7 +98,11 @@ class Sender:
 
 
 def find_sender(names: HostNames, text: str) -> Sender:
-    """An end by 'node:interface', or by its node where it has one alone. Raises NotFound, UserError."""
+    """Find an endpoint by 'node:interface', or by its node if the node has only one interface.
+
+    Raise NotFound if the endpoint does not exist. Raise UserError if the name is ambiguous or the endpoint is
+    not connected.
+    """
     stored, name = _stored(names, text)
     matches = list(_ends(stored, name))
     if not matches:
@@ -109,9 +123,11 @@ def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
 
 
 def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
-    """Where a packet enters: an end, an uplink, a Linux bridge, a device that is a port, or a bridge.
+    """Find the port through which the packets of the named source enter Open vSwitch.
 
-    port: of that bridge, by its number or device. Raises NotFound, UserError.
+    `text` names an endpoint, an uplink, a Linux bridge, the device of a port, or a bridge. For a bridge,
+    `port` is the number or the device name of the ingress port. Raise NotFound or UserError if the arguments
+    do not identify exactly one port.
     """
     stored, name = _stored(names, text)
     if port:
@@ -137,7 +153,7 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
 
 
 def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
-    """What is behind a port of a bridge of ours; None where the port is not ours."""
+    """Return the sender that is connected to a bridge port, or None if the port is not managed."""
     owner = names.port_owners.get((bridge, port))
     if owner is None or owner.topology not in names.intent:
         return None
@@ -222,7 +238,7 @@ def _unknown(names: HostNames, text: str, name: str) -> NotFound:
 
 
 def _of_node(names: HostNames, stored: Stored, node: str) -> Sender:
-    """The port of ours by which packets of an uplink or a Linux bridge come in."""
+    """Return the managed port that receives the packets of an uplink or a Linux bridge."""
     for (bridge, port), end in sorted(names.behind.items()):
         if end == node and names.port_owners[bridge, port].topology == stored.topology.name:
             return _at(names, bridge, port)
@@ -246,7 +262,11 @@ def _entered(names: HostNames, stored: Stored, end: str) -> Sender:
 
 
 def _switch(stored: Stored, end: str) -> tuple[str, str, Owner]:
-    """(Linux bridge in between or '', Open vSwitch bridge, owner of its port) where an end's frames enter."""
+    """Find the Open vSwitch bridge that an endpoint's frames enter first.
+
+    Return the Linux bridge that the frames cross before (or ''), the Open vSwitch bridge, and the entity that
+    owns the ingress port.
+    """
     topology = stored.topology
     name = topology.name
     for link in topology.links:
@@ -259,7 +279,10 @@ def _switch(stored: Stored, end: str) -> tuple[str, str, Owner]:
 
 
 def _behind_linux(topology: Topology, end: str, linux: str) -> tuple[str, Owner]:
-    """The bridge that a Linux bridge's frames go to, by links of the network's tree."""
+    """Follow the network's spanning tree from a Linux bridge to an Open vSwitch bridge.
+
+    Return the Open vSwitch bridge and the link that leads to it.
+    """
     interface = topology.interface(end)
     tree = forwarding(topology, interface.network).tree if interface is not None else frozenset()
     todo, visited = [linux], {linux}

@@ -1,4 +1,4 @@
-"""The hooks with which a feature's `trace.py` explains the path of a packet."""
+"""Define the hooks with which a feature's `trace.py` explains the path of a packet."""
 
 from __future__ import annotations
 
@@ -47,7 +47,10 @@ class TracedService:
     endpoint: Callable[[str], str]
     """Return the name of the server's endpoint in a network."""
     complete_request: Callable[[TraceRequest, Headers, str], tuple[TraceRequest, Headers]]
-    """Add the values that a client with this MAC address would use. Leave other packets unchanged."""
+    """Fill in the headers that a client with the given MAC address would send to the server.
+
+    A packet that is not meant for the server stays unchanged.
+    """
     explain_refusal: Callable[[str, Headers], str]
     """Return why the server of a network drops a packet, or '' if the server accepts the packet."""
     reply_addresses: Callable[[Topology, str, Headers], Headers]
@@ -62,11 +65,11 @@ class TraceHooks(Hooks):
 
     stages: tuple[StageDefinition, ...] = ()
     drops: Mapping[int, Callable[[Drop], Decision | None]] = field(default_factory=dict)
-    """The function that explains a dropped packet, for each table ID."""
+    """`drops` maps a table ID to the function that explains why that table dropped a packet."""
     policy_tables: frozenset[int] = frozenset()
     """If several copies of a packet are dropped, the verdict prefers a drop in one of these tables."""
     find_allowing_step: Callable[[FlowOrigins, Walk, int], int | None] | None = None
     """Return the step whose rule allowed a packet. The last argument is the step that delivers the packet."""
     describe_crossing: Callable[[Context, Output, str], Stage | None] | None = None
-    """Return the stage in which an output carries the packet to the named bridge."""
+    """Return the trace stage that describes how the packet travels to the named bridge."""
     services: tuple[TracedService, ...] = ()

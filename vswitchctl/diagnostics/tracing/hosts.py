@@ -1,7 +1,8 @@
-"""Trace packets across hosts: names and switches of all bridges on the path.
+"""Give a trace access to the bridges of all hosts on the packet's path.
 
-A trace begins with its own host. Once a packet is sent to another, or comes from there, that host's daemon is
-asked for its bridges and ports, and for traces of its Open vSwitch.
+A trace begins with the local host. If the packet goes to another host or comes from there, the trace requests
+the bridges and the ports from that host's daemon. That daemon also runs the trace commands on its Open
+vSwitch.
 """
 
 from __future__ import annotations
@@ -33,9 +34,10 @@ V = TypeVar("V", bound=View)
 
 
 class Hosts:
-    """The hosts of one trace. names: of all hosts that it has come to by now.
+    """The hosts that one trace passes through.
 
-    Threads may `cross` to different hosts, and `ask` them, at once; all else is for one thread.
+    `names` covers the bridges and the ports of all hosts that the trace has reached so far. Several threads
+    may call `cross` and `ask` at the same time for different hosts. The other methods are not thread-safe.
     """
 
     def __init__(
@@ -47,7 +49,10 @@ class Hosts:
         whole: Callable[[], Intent],
         faults: SiteFaults | None = None,
     ) -> None:
-        """names, owners, appctl: of this host. whole: every topology, also those with no part here."""
+        """Start with the local host, to which `names`, `owners` and `appctl` belong.
+
+        `whole` returns all topologies, including topologies that do not use the local host.
+        """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
         self._owners = owners
@@ -61,15 +66,19 @@ class Hosts:
 
     @property
     def owners(self) -> Mapping[int, Owner]:
-        """Cookie without its rule -> entity."""
+        """Map each flow cookie, without its rule number, to the entity that owns the flow."""
         intent = self.names.intent.items()
-        others = [
+        remote_owners = [
             owners_of(stored.topology, stored.places) for name, stored in intent if name not in self._near
         ]
-        return ChainMap(self._owners, *others)  # type: ignore[arg-type]  # it is only read
+        # ChainMap expects mutable mappings, but callers only read the result.
+        return ChainMap(self._owners, *remote_owners)  # type: ignore[arg-type]
 
     def appctl(self, bridge: str, *command: str) -> str:
-        """A command to the Open vSwitch of that bridge. Raises UserError, Unreachable."""
+        """Run an ovs-appctl command on the host that has the bridge, and return the output.
+
+        Raise UserError if the command is rejected, and Unreachable if the host does not reply.
+        """
         host = self._far.get(bridge)
         if host is None:
             self.faults.require_running(self.names.host)
@@ -80,32 +89,36 @@ class Hosts:
         return answer
 
     def host_of(self, bridge: str) -> str:
-        """The other host that has this bridge; '' for this one."""
+        """Return the remote host that has the bridge, or '' if the bridge is local."""
         return self._far.get(bridge, "")
 
     def ask(self, host: str, commands: Sequence[tuple[str, ...]]) -> list[str | UserError]:
-        """Output of another host's Open vSwitch for each, or why it refuses.
+        """Run ovs-appctl commands on another host, and return the output or the error of each command.
 
-        Raises UserError, Unreachable.
+        Raise UserError or Unreachable if the whole request fails.
         """
-        commands_asked = tuple(
+        switch_commands = tuple(
             SwitchCommand.model_validate({"command": command, "arguments": arguments})
             for command, *arguments in commands
         )
-        body = SwitchCommands(commands=commands_asked).model_dump_json().encode()
+        body = SwitchCommands(commands=switch_commands).model_dump_json().encode()
         (reply,) = self._asked(host, "/trace/switch", SwitchAnswers, body)
         return [UserError(answer.refused) if answer.refused else answer.text for answer in reply.answers]
 
     def topology(self, name: str) -> Stored:
-        """A topology, also with no part here. Raises NotFound, Unreachable."""
+        """Return a stored topology, even if it does not use the local host.
+
+        Raise NotFound if the topology does not exist, and Unreachable if the database cannot be read.
+        """
         if name not in self.names.intent:
             self._know_all()
         return self.names.topology(name)
 
     def meet(self, text: str) -> None:
-        """Add the host of an end or a node, 'web1:eth0' or 'TOPOLOGY/web1', where there is one.
+        """Load the bridges and the ports of the host that has the named endpoint or node.
 
-        Raises UserError, Unreachable.
+        `text` is a name such as 'web1:eth0' or 'TOPOLOGY/web1'. An unknown name is ignored. Raise UserError
+        or Unreachable if the host cannot be queried.
         """
         if not named_nodes(self.names.intent, text):
             self._know_all()
@@ -130,7 +143,10 @@ class Hosts:
         self.names = replace(self.names, intent={**self._whole(), **self.names.intent})
 
     def cross(self, stored: Stored, node: str) -> HostNames:
-        """All names, with those of the host that has this node. Raises UserError, Unreachable."""
+        """Load the bridges and the ports of a node's host, and return the updated `names`.
+
+        Raise UserError or Unreachable if the host cannot be queried.
+        """
         if daemon_host := self._daemon_host(stored, node):
             self.faults.require_running(daemon_host)
         node_host = placement(stored.topology).get(node)
@@ -172,7 +188,7 @@ class Hosts:
 
 
 def names_of(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNames:
-    """Names of another host's bridges and ports, from its API."""
+    """Build the name lookup tables for the bridges and the ports that another host's API reported."""
     keys = {PortKey(view.bridge, view.name): view for view in ports}
     return HostNames(
         {},

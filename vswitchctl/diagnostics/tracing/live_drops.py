@@ -1,13 +1,13 @@
-"""Live packet drops, and their reasons: from the datapath's flow cache (megaflows), which is only read.
+"""Report the packets that are being dropped, and why, by reading the datapath's megaflow cache.
 
-The datapath caches a flow for every kind of packet, with the headers of the first one and a counter. Those
-without an output that are new, or have a growing counter, are drops; Open vSwitch traces the very flow to say
-which of ours decided. So nothing is added to the pipeline, no packet is copied, and nothing is left behind
-by an interrupted request.
+The datapath caches one flow for each kind of packet, with the headers of the first packet and a counter. A
+cached flow without an output has dropped packets if it is new or its counter has grown. Open vSwitch then
+traces the cached flow to find the OpenFlow flow that caused the drop. This method adds no flows and copies no
+packets, so an interrupted request leaves nothing to clean up.
 
-ovs-vswitchd walks through the whole cache in its main thread, where a `netdev` bridge forwards, too: 2 us for
-a flow, and 20 us for one that it prints. So a large cache is read only where a filter leaves little to print,
-and all requests together get a tenth of its time.
+ovs-vswitchd scans the whole cache in its main thread, which also forwards the packets of `netdev` bridges.
+The scan takes 2 us per flow, or 20 us if the flow is printed. A large cache is therefore read only with a
+filter that selects few flows. All requests together use at most a tenth of the time of ovs-vswitchd.
 """
 
 from __future__ import annotations
@@ -48,25 +48,28 @@ from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_tra
 from vswitchctl.reconcile.handle import LoopHandle
 
 INTERVAL = 1.0
-"""Minimum seconds between two dumps of the cache."""
+"""A live trace waits this many seconds between two dumps of the datapath's flow cache."""
 
 MAX_TIME_SHARE = 0.1
-"""Maximum share of ovs-vswitchd's time for dumps."""
+"""Dumps of the flow cache may use at most this fraction of the time of ovs-vswitchd."""
 
 MAX_FLOWS = 20_000
-"""Maximum size of a cache that is dumped whole: 0.4 s of ovs-vswitchd, and 10 MB of text."""
+"""A flow cache with more flows than this limit is dumped only with a narrow filter.
+
+A full dump of this size occupies ovs-vswitchd for 0.4 s and produces 10 MB of text.
+"""
 
 MAX_TRACES = 50
-"""Maximum number at a time: the busiest kinds of packets are shown, the rest is counted."""
+"""Each poll traces at most this many cached flows, the busiest first. The rest are only counted."""
 
 _COPY = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
-"""In a flow of table flood: the port that a copy is for."""
+"""This pattern extracts the output port of each packet copy from a flow of the `flood` table."""
 
 _NOISE = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label"})
 
 
 class LiveService:
-    """Thread-safe; concurrent callers take turns."""
+    """The service that reports dropped packets. It is thread-safe, and runs one dump at a time."""
 
     def __init__(self, flows: FlowService, loop: LoopHandle, appctl: Appctl) -> None:
         self._flows = flows
@@ -76,15 +79,17 @@ class LiveService:
         self._rested = 0.0
 
     def live(self, query: LiveQuery) -> Iterator[tuple[DroppedPacket, ...]]:
-        """What was dropped since the last look, at each look; empty where nothing was.
+        """Return an iterator that polls the datapath and yields the new drops after each poll.
 
-        Raises NotFound, UserError and Unreachable at once; later UserError where the cache grows too large.
+        A poll without drops yields an empty tuple. This call raises NotFound or UserError for an invalid
+        query, and Unreachable if the switch does not reply. The iterator raises UserError if the flow cache
+        grows too large.
         """
         names = self._flows.names()
         selection = LiveFilter(names, query)
-        look = PreviousDump(self._ports())
-        self._read(names, selection, look)
-        return self._looks(query, selection, look)
+        previous_dump = PreviousDump(self._ports())
+        self._read(names, selection, previous_dump)
+        return self._looks(query, selection, previous_dump)
 
     def _looks(
         self, query: LiveQuery, selection: LiveFilter, look: PreviousDump
@@ -92,7 +97,7 @@ class LiveService:
         end = time.monotonic() + query.timeout
         remaining = query.count
         while (remaining is None or remaining > 0) and (seconds_left := end - time.monotonic()) > 0:
-            # Polled: the datapath does not notify of changed counters.
+            # Polling is necessary, because the datapath does not announce counter changes.
             threading.Event().wait(min(INTERVAL, seconds_left))
             names = self._flows.names()
             drops = self._dropped(names, selection, look, self._read(names, selection, look))[:remaining]
@@ -103,7 +108,7 @@ class LiveService:
         return parse_ports(self._appctl("dpif/show"))
 
     def _read(self, names: HostNames, selection: LiveFilter, look: PreviousDump) -> list[Growth]:
-        """What was dropped since the last time."""
+        """Return the cached flows that have dropped packets since the previous dump, the busiest first."""
         flows = []
         for kind in sorted({spec.datapath_type for spec in names.bridges.values()}):
             with self._turn:
@@ -114,7 +119,7 @@ class LiveService:
                 finally:
                     ended = time.monotonic()
                     self._rested = ended + (ended - began) * (1 / MAX_TIME_SHARE - 1)
-        return sorted(flows, key=lambda one: -one.packets)
+        return sorted(flows, key=lambda growth: -growth.packets)
 
     def _dump(self, kind: str, selection: LiveFilter, look: PreviousDump) -> Iterator[Megaflow]:
         size = parse_sizes(self._appctl("upcall/show")).get(kind, 0)
@@ -157,12 +162,17 @@ class LiveService:
     def _judged(
         self, names: HostNames, judge: Judge, selection: LiveFilter, growth: Growth, sender: Sender
     ) -> DroppedPacket | None:
-        """None where it is foreign, filtered out, for no other port, or forwarded: flows may have changed."""
+        """Explain why a cached flow drops packets, or return None if the drop should not be reported.
+
+        A drop is not reported if it cannot be traced, does not match the query, or is a flood with no other
+        port to go to. A drop is also omitted if the flows have changed and now forward the packet.
+        """
         traced = self._traced(growth)
         if traced is None or traced.outputs or traced.forks or is_for_no_other(traced, sender.port):
             return None
         if traced.steps and traced.steps[-1].table == NAT_FRAGMENTS.id:
-            return None  # This table drops only the spare copy of a fragment.
+            # The table for NAT fragments drops only a redundant copy of a fragment, so no packet is lost.
+            return None
         fields = headers_of_drop(growth, traced)
         if tag := vlan_of(traced.flow):
             fields["dl_vlan"] = tag
@@ -184,12 +194,13 @@ class LiveService:
         try:
             traced = parse_trace(self._appctl("ofproto/trace", growth.kind, growth.flow.key))
         except (UserError, ValueError):
-            return None  # its flow went meanwhile, and what it resumed from with it
+            # The cached flow has been deleted since the dump, together with its recirculation state.
+            return None
         return traced if traced.steps else None
 
 
 def is_for_no_other(traced: Traced, port: int) -> bool:
-    """Whether a broadcast or multicast frame has come by the only port that its network has on the bridge."""
+    """Check whether a broadcast or multicast frame has no port to go to except its ingress port."""
     target = headers(traced.flow).get("dl_dst", "")
     floods = [step.actions for step in traced.steps if step.table == FLOOD.id and step.priority]
     copies = {int(copy, 0) for actions in floods for copy in _COPY.findall(",".join(actions))}
@@ -197,9 +208,9 @@ def is_for_no_other(traced: Traced, port: int) -> bool:
 
 
 def headers_of_drop(growth: Growth, traced: Traced) -> Headers:
-    """Headers of dropped packets, with a mask where the datapath knows only a part."""
+    """Return the headers of dropped packets. A header has a mask if the datapath knows only some bits."""
     fields = {name: text for name, text in headers(traced.flow).items() if name not in _NOISE}
-    if growth.kind == "netdev":  # it keeps the first packet's
+    if growth.kind == "netdev":  # The userspace datapath stores the complete headers of the first packet.
         return fields
     skipped, masks = wildcarded(growth.flow.key), partly_masked(growth.flow.key)
     return {
@@ -210,30 +221,38 @@ def headers_of_drop(growth: Growth, traced: Traced) -> Headers:
 
 
 def _walk(names: HostNames, traced: Traced, growth: Growth, sender: Sender) -> Walk:
-    """The path. Steps resumed after conntrack bear the ingress bridge's name: they are where the zone is."""
+    """Build the path of a dropped packet from the trace of its cached flow.
+
+    Open vSwitch labels the steps that resume after conntrack with the ingress bridge. This function relabels
+    them with the bridge of the interface that uses the conntrack zone.
+    """
     zone = _zone(traced.final) or growth.flow.zone
-    steps, entered = list(traced.steps), traced.steps[0].bridge
-    guarded = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
-    if guarded is not None:
-        end = guarded[0].entity.partition("/")[2]
-        with suppress(NotFound, UserError):  # one that was unplugged meanwhile
+    steps, ingress_bridge = list(traced.steps), traced.steps[0].bridge
+    zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
+    if zone_owner is not None:
+        end = zone_owner[0].entity.partition("/")[2]
+        with suppress(NotFound, UserError):  # The endpoint may have been disconnected since the drop.
             bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
-            resumed = len(list(itertools.takewhile(lambda step: step.bridge == entered, steps)))
-            steps[:resumed] = [step._replace(bridge=bridge) for step in steps[:resumed]]
+            resumed_count = len(list(itertools.takewhile(lambda step: step.bridge == ingress_bridge, steps)))
+            steps[:resumed_count] = [step._replace(bridge=bridge) for step in steps[:resumed_count]]
     last = len(steps) - 1
     mirror_ports = {last: traced.mirror_port} if traced.mirror_port else {}
     return Walk(steps, list(range(-1, last)), ends=[last], zone=zone, mirror_ports=mirror_ports)
 
 
 def _zone(flow: str) -> int:
-    """The last conntrack zone of a packet, by its register; 0 for none."""
+    """Return the packet's last conntrack zone from the zone register, or 0 if the register is unset."""
     zone = re.search(rf"(?:^|,){ZONE.field.name}=(0x[0-9a-f]+)", flow)
     return (int(zone[1], 16) & ZONE.mask) >> ZONE.offset if zone else 0
 
 
 @dataclass(frozen=True, slots=True)
 class Growth:
-    """A cached flow that dropped packets. packets: in `seconds`. total: since the first look."""
+    """A cached datapath flow that has dropped new packets.
+
+    `packets` is the number of drops in the last `seconds` seconds. `total` is the number of drops since the
+    first dump.
+    """
 
     kind: str
     flow: Megaflow
@@ -244,31 +263,44 @@ class Growth:
 
 @dataclass
 class PreviousDump:
-    """The previous dump. counts: (counter, total) by datapath and flow. ports: see `parse_ports`."""
+    """The state of the datapath's flow cache at the previous dump.
+
+    `counts` holds the packet counter and the total drops for each datapath and flow. `ports` is the result of
+    `parse_ports`.
+    """
 
     ports: Ports
     counts: dict[str, dict[str, tuple[int, int]]] = field(default_factory=dict)
     at: dict[str, float] = field(default_factory=dict)
 
     def new(self, kind: str, flows: Iterator[Megaflow], now: float) -> list[Growth]:
-        """Flows with new packets since the previous dump; none at the first one."""
+        """Record a dump, and return the flows that have counted new packets since the previous dump.
+
+        The result is empty for the first dump.
+        """
         previous, seconds = self.counts.get(kind), now - self.at.get(kind, now)
         counts: dict[str, tuple[int, int]] = {}
         grown_flows = []
         for flow in flows:
             counter, total = (previous or {}).get(flow.ufid, (-1, 0))
-            # The packet that made the flow is in no counter; one that counts less than before is made anew.
-            grown = flow.packets - counter if flow.packets >= counter else flow.packets + 1
+            # A flow's counter omits the packet that created the flow. If the counter has decreased, the
+            # datapath has deleted the flow and created it again.
+            new_packets = flow.packets - counter if flow.packets >= counter else flow.packets + 1
             if previous is None:
-                grown = 0
-            counts[flow.ufid] = flow.packets, total + grown
-            if grown:
-                grown_flows.append(Growth(kind, flow, grown, max(seconds, INTERVAL), total + grown))
+                new_packets = 0
+            counts[flow.ufid] = flow.packets, total + new_packets
+            if new_packets:
+                grown_flows.append(
+                    Growth(kind, flow, new_packets, max(seconds, INTERVAL), total + new_packets)
+                )
         self.counts[kind], self.at[kind] = counts, now
         return grown_flows
 
     def place(self, names: HostNames, growth: Growth, ports: Callable[[], Ports]) -> Sender | None:
-        """Where its packets come in; None where that is no port of ours. ports: reads them again."""
+        """Return the sender at the ingress port of a cached flow, or None if the port is not managed.
+
+        If the port is unknown, the method calls `ports` to read the datapath's ports again.
+        """
         key = growth.kind, growth.flow.port
         if key not in self.ports:
             self.ports = ports()

@@ -1,4 +1,4 @@
-"""Select the dropped packets that a query of `trace --live` asks for. Pure."""
+"""Select the dropped packets that match a query of `trace --live`."""
 
 from __future__ import annotations
 
@@ -66,8 +66,8 @@ class LiveFilter:
         if self._source is not None and self._direct:
             place = (self._source.bridge, self._source.port)
             words += [
-                f"in_port={port}" for (of, port), (bridge, _, number) in ports.items()
-                if of == kind and (bridge, number) == place
+                f"in_port={port}" for (datapath, port), (bridge, _, number) in ports.items()
+                if datapath == kind and (bridge, number) == place
             ]  # fmt: skip
         return ",".join([*words, *self._peers()] if large else words)
 
@@ -78,36 +78,45 @@ class LiveFilter:
 
     def _peers(self) -> list[str]:
         """Return the matches for the source and destination addresses, or [] unless both are known."""
-        four = self._exact(f.IPV4_SRC), self._exact(f.IPV4_DST)
-        six = self._exact(f.IPV6_SRC), self._exact(f.IPV6_DST)
-        if None not in four:
-            return [f"nw_{side}={IPv4Address(peer or 0)}" for side, peer in zip(_SIDES, four, strict=True)]
-        if None not in six:
-            return [f"ipv6_{side}={IPv6Address(peer or 0)}" for side, peer in zip(_SIDES, six, strict=True)]
+        ipv4_addresses = self._exact(f.IPV4_SRC), self._exact(f.IPV4_DST)
+        ipv6_addresses = self._exact(f.IPV6_SRC), self._exact(f.IPV6_DST)
+        if None not in ipv4_addresses:
+            return [
+                f"nw_{side}={IPv4Address(peer or 0)}"
+                for side, peer in zip(_SIDES, ipv4_addresses, strict=True)
+            ]
+        if None not in ipv6_addresses:
+            return [
+                f"ipv6_{side}={IPv6Address(peer or 0)}"
+                for side, peer in zip(_SIDES, ipv6_addresses, strict=True)
+            ]
         return []
 
     def fits(self, packet: Headers, entered: Sender) -> bool:
         """Check whether a dropped packet matches the query.
 
-        `packet` contains its headers, and `entered` is the place at which it entered the bridge.
+        `packet` contains the headers, and `entered` is the sender at the packet's ingress port.
         """
         if not compatible(known_of(packet), self._known):
             return False
         if self._source is not None and not _is_from(self._source, packet, entered):
             return False
-        to = next((name for name in ("nw_dst", "ipv6_dst", "arp_tpa") if name in packet), "")
+        destination_field = next((name for name in ("nw_dst", "ipv6_dst", "arp_tpa") if name in packet), "")
         if self._address:
-            return not to or _may_be(packet, to, self._address)
+            return not destination_field or _may_be(packet, destination_field, self._address)
         if self._to is not None:
             addresses = [*self._to.addresses(4), *self._to.addresses(6)]
-            if to and addresses:
-                return any(_may_be(packet, to, address) for address in addresses)
+            if destination_field and addresses:
+                return any(_may_be(packet, destination_field, address) for address in addresses)
             return _may_be(packet, "dl_dst", self._to.mac)
         return True
 
 
 def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
-    """Return the source of a query. Raise NotFound if it is on another host and is not an endpoint."""
+    """Find the sender that a live trace names as its source.
+
+    Raise NotFound if the sender is on another host and is not an endpoint.
+    """
     endpoint = None if port else endpoint_on_other_host(names, text)
     if endpoint is not None:
         return endpoint
@@ -148,16 +157,16 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
 
 
 def _crosses_once(names: HostNames, source: Sender) -> bool:
-    """Check whether the source's packets keep their `in_port` on the whole path.
+    """Check whether the source's packets keep their datapath `in_port` on the whole path.
 
-    They keep it if the links between the bridges are patch ports.
+    The `in_port` stays the same if the links between the bridges are patch ports.
     """
     topology = source.topology
     for owner, link in names.links.items():
         if owner.topology == topology.name and not set(link.ends) - topology.nodes.keys():
             kinds = {spec.type for spec in names.ports.values() if spec.owner == owner}
-            inner = all(topology.nodes[end].kind in ("bridge", "linux-bridge") for end in link.ends)
-            if inner and kinds != {"patch"} and not _is_leaf(topology, link):
+            joins_bridges = all(topology.nodes[end].kind in ("bridge", "linux-bridge") for end in link.ends)
+            if joins_bridges and kinds != {"patch"} and not _is_leaf(topology, link):
                 return False
     return True
 
@@ -170,9 +179,9 @@ def _is_leaf(topology: Topology, link: Link) -> bool:
     linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
     if len(linux) != 1:
         return False
-    others = [
+    bridge_links = [
         other_link
         for other_link in topology.links
         if linux[0] in other_link.ends and not set(other_link.ends) - topology.nodes.keys()
     ]
-    return len(others) == 1
+    return len(bridge_links) == 1

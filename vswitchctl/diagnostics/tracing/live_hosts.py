@@ -37,13 +37,17 @@ def hosts_of_endpoints(intent: Intent, query: LiveQuery) -> list[str]:
 
 def hosts_to_watch(intent: Intent, query: LiveQuery, known: Collection[str]) -> list[str]:
     """Return the hosts that may drop the packets of a query, beginning with the endpoints' hosts."""
-    named = [stored for text in (query.source, query.to) if text for stored, _ in named_nodes(intent, text)]
-    others = sorted({host for stored in named or intent.values() for host in stored.hosts})
-    return [host for host in dict.fromkeys([*hosts_of_endpoints(intent, query), *others]) if host in known]
+    named_topologies = [
+        stored for text in (query.source, query.to) if text for stored, _ in named_nodes(intent, text)
+    ]
+    topology_hosts = sorted({host for stored in named_topologies or intent.values() for host in stored.hosts})
+    return [
+        host for host in dict.fromkeys([*hosts_of_endpoints(intent, query), *topology_hosts]) if host in known
+    ]
 
 
 def remote_batches(host: str, response: httpx.Response) -> Batches:
-    """Return the dropped packets in the response of another host. Raise its error if it refused."""
+    """Return the dropped packets in another host's response. Raise the error of a failed response."""
     if response.is_error:
         with closing(response):
             response.read()

@@ -1,7 +1,7 @@
-"""Find the place on a traced path at which a fault loses the packet.
+"""Find the place on a traced path at which a fault causes the loss of the packet.
 
-The walker follows the flows and ignores faults, because a fault must never count as proof of isolation. This
-module compares the finished path with the blockages that the hosts report.
+`Walker` follows the flows and ignores faults, because a fault must never count as proof of isolation. This
+module compares the finished path with the places that the hosts report as blocked.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from vswitchctl.pipeline.tables import MTU, ROUTE
 
 
 class Loss(NamedTuple):
-    """A fault that loses a packet.
+    """The loss of a traced packet because of a fault.
 
-    `step` is the last step that the packet passes, or -1 for none. `far_bridge` is set if the packet is lost
-    on its way to another bridge.
+    `step` is the last trace step that the packet passes, or -1 if the packet is lost before the first step.
+    `far_bridge` is set if the packet is lost while it travels to another bridge.
     """
 
     fault: HealthView
@@ -43,14 +43,14 @@ class Loss(NamedTuple):
 
 
 def fault_view(fault: HealthView) -> FaultView:
-    """Return a fault as the result of a trace or of a verification shows it."""
+    """Convert a health report to the fault view that traces and verifications return."""
     return FaultView.model_validate(fault, from_attributes=True)
 
 
 class Losses:
-    """Finds the losses of one packet.
+    """A search for the faults on the path of one traced packet.
 
-    `size` is the length of the IP packet, or 0 for a short packet. `ip_version` is 0 for any other frame.
+    `size` is the length of the IP packet, or 0 for a short packet. `ip_version` is 0 for a non-IP frame.
     """
 
     def __init__(self, hosts: Hosts, source: Sender, walk: Walk, size: int, ip_version: int = 0) -> None:
@@ -61,14 +61,14 @@ class Losses:
         self._size = size
 
     def before_end(self, end: str) -> Loss | None:
-        """Return the loss that stops the packet from reaching `end`, or None if any copy of it arrives."""
+        """Return the loss that stops the packet from reaching `end`, or None if any copy arrives."""
         if not self._hosts.faults.blocks_packets:
             return None
         losses = [next(self._up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]
         return losses[0] if losses and all(losses) else None
 
     def before_step(self, step: int) -> Loss | None:
-        """Return the first loss on the path to a step."""
+        """Return the first packet loss that a fault causes on the path to a trace step, or None."""
         return next(self._up_to_step(step), None) if self._hosts.faults.blocks_packets else None
 
     def _up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
@@ -79,7 +79,7 @@ class Losses:
     def _up_to_step(self, last: int) -> Iterator[Loss]:
         source, walk = self._source, self._walk
         yield from self._at_port(source.bridge, source.port, -1, source.network)
-        opened = {translation.step for translation in walk.translations if translation.is_new}
+        new_nat_steps = {translation.step for translation in walk.translations if translation.is_new}
         for step in walk.way_to(last):
             if (crossing := walk.crossings.get(step)) is not None:
                 exit_, bridge, port = crossing
@@ -89,7 +89,7 @@ class Losses:
                     self._at_port(bridge, port, exit_.step, network, self._host(exit_.bridge)),
                 )
                 yield from (loss._replace(far_bridge=bridge) for loss in losses)
-            if step in opened:
+            if step in new_nat_steps:
                 yield from self._at_nat(step)
 
     def _at_port(self, bridge: str, port: int, step: int, network: str, peer: str = "") -> Iterator[Loss]:
@@ -145,8 +145,8 @@ class Losses:
             return
         router = cause[0].entity.removeprefix("routers/")
         blocks = self._faults(self._walk.steps[step].bridge).at_nat
-        of_router = (block for block in blocks if block.blockage.nat_router == router)
-        for fault in self._matching(of_router, self._source.network):
+        router_blocks = (block for block in blocks if block.blockage.nat_router == router)
+        for fault in self._matching(router_blocks, self._source.network):
             yield Loss(fault, step, f"in the source NAT of router {router}")
 
     def _matching(self, blocks: Iterable[Block], network: str, peer: str = "") -> Iterator[HealthView]:

@@ -1,4 +1,4 @@
-"""Build the header fields of a traced packet, as its source sends it. Pure."""
+"""Build the header fields of a traced packet, as its source sends it."""
 
 from __future__ import annotations
 
@@ -17,10 +17,13 @@ from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 UNKNOWN_TYPE = "0x88b5"
-"""An Ethernet type for experiments, IEEE 802: no flow matches it."""
+"""IEEE 802 reserves this EtherType for experiments, and no flow matches on it."""
 
 OUTSIDE = "00:00:5e:00:53:01"
-"""Default source MAC from outside: one for documentation, RFC 7042 section 2.1.1."""
+"""A packet from outside the topology has this source MAC address by default.
+
+RFC 7042 section 2.1.1 reserves the address for documentation.
+"""
 
 UNDECLARED = "00:00:5e:00:53:02"
 """This MAC address stands for a host in the source's subnet that the topology does not declare."""
@@ -28,14 +31,15 @@ UNDECLARED = "00:00:5e:00:53:02"
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 
 TTL = "64"
-"""As Linux sends (net.ipv4.ip_default_ttl)."""
+"""Traced packets have the default TTL of Linux (net.ipv4.ip_default_ttl)."""
 
 
 @dataclass(frozen=True)
 class Packet:
-    """Header fields by their names, protocols' words with ''; and their connection for conntrack.
+    """A packet to trace.
 
-    size: octets of IP, 0 for a short one.
+    `fields` maps header names to values. A protocol keyword such as 'tcp' has an empty value. `size` is the
+    length of the IP packet in bytes, or 0 for a short packet.
     """
 
     fields: dict[str, str]
@@ -49,7 +53,7 @@ class Packet:
         return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
 
     def turned(self, source: Sender, to_mac: str) -> Packet:
-        """The reply, as `source` sends it to the next hop with this MAC."""
+        """Return the reply to this packet, as `source` sends it to the MAC address `to_mac`."""
         swap = {"src": "dst", "dst": "src"}
         fields = {
             f"{name[:-3]}{swap[name[-3:]]}" if name[-4:] in ("_src", "_dst") else name: value
@@ -57,22 +61,25 @@ class Packet:
         }
         address = fields.get("nw_src") or fields.get("ipv6_src", "")
         fields |= {"dl_src": source.mac_of(address), "dl_dst": to_mac}
-        # Its network may have another VLAN tag where the reply enters.
+        # The network may use a different VLAN tag at the port through which the reply enters.
         fields.pop("dl_vlan", None)
-        for name, answer in (("icmp_type", "0"), ("icmpv6_type", "129")):
+        for name, reply_type in (("icmp_type", "0"), ("icmpv6_type", "129")):
             if name in fields:
-                fields[name] = answer
+                fields[name] = reply_type
         return Packet(fields, size=self.size)
 
     @property
     def has_answer(self) -> bool:
-        """Whether it is of a kind that is answered."""
+        """Check whether the packet expects a reply, as TCP, UDP, SCTP and echo requests do."""
         kind = self.fields.get("icmp_type") or self.fields.get("icmpv6_type")
         return self.connection is not None and kind in (None, "8", "128")
 
     @property
     def is_error(self) -> bool:
-        """Whether it is an ICMP error (RFC 792, RFC 4443 section 2.1): conntrack tracks the packet inside."""
+        """Check whether the packet is an ICMP error (RFC 792, RFC 4443 section 2.1).
+
+        For an ICMP error, conntrack looks up the original packet that the error contains.
+        """
         fields = self.fields
         return ("icmp" in fields and fields.get("icmp_type") in ("3", "4", "5", "11", "12")) or (
             "icmp6" in fields and fields.get("icmpv6_type") in ("1", "2", "3", "4")
@@ -80,7 +87,11 @@ class Packet:
 
     @property
     def connection(self) -> tuple[str, str, str, str, str] | None:
-        """The 5-tuple: protocol number, addresses, ports (ICMP: type and code); None where it is not IP."""
+        """Return the packet's 5-tuple, or None if the packet is not TCP, UDP, SCTP or ICMP.
+
+        The tuple contains the protocol number, the addresses and the ports. For ICMP, the type and the code
+        replace the ports.
+        """
         fields = self.fields
         protocol = next((number for word, number in _NUMBERS.items() if word in fields), None)
         if protocol is None:
@@ -106,7 +117,8 @@ def group_mac(source: Sender, address: str) -> str:
     if not address:
         return ""
     group = ip_address(address)
-    if group.is_multicast:  # RFC 1112 section 6.4 and RFC 2464 section 7 define the mapping.
+    # RFC 1112 section 6.4 and RFC 2464 section 7 map multicast IP addresses to MAC addresses.
+    if group.is_multicast:
         mac = (
             0x01005E << 24 | int(group) & 0x7FFFFF
             if group.version == 4
@@ -141,7 +153,7 @@ def _service_mac(source: Sender, address: str) -> str:
 
 
 def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
-    """Return the MAC address of the address's owner, or of the network's gateway."""
+    """Return the MAC address of the next hop, which is the destination or the network's gateway."""
     topology, network = source.topology, source.network
     translated = address and outer_owner(topology, address) is not None
     if translated and network in sharing_routers(topology):
@@ -187,24 +199,29 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
 
 
 def answer_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
-    """Destination MAC of the reply of `to` to this address."""
+    """Return the destination MAC address that the endpoint `to` uses for its reply to `address`."""
     if source.is_end:
         return next_mac(to, address, source)
     if address and not any(
         ip_address(address) in ip_interface(own_address).network for own_address in to.own
     ):
         return next_mac(to, address, None)
-    return request.fields.get("dl_src", OUTSIDE)  # as ARP has it
+    # ARP would resolve the address to the source MAC address of the request.
+    return request.fields.get("dl_src", OUTSIDE)
 
 
 def first_packet(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Packet:
-    """The packet to trace. headers: headers that the user has set. to: None where no end is known."""
+    """Build the packet to trace.
+
+    `headers` contains the headers that the user has set. `to` is None if the destination is not a known
+    endpoint.
+    """
     fields = _first(request, headers, source, to)
     return Packet({name: fields[name] for name in sorted(fields, key=_rank)}, size=request.size)
 
 
 def _rank(name: str) -> int:
-    """The order of headers in a packet."""
+    """Return the sort key that puts header fields in the order in which they occur in a packet."""
     return FIELDS[name].order if name in FIELDS else 0
 
 
@@ -225,7 +242,7 @@ def _first(request: TraceRequest, headers: Headers, source: Sender, to: Sender |
 
 
 def _without_ip(headers: Headers) -> Headers:
-    """Without 'ip' and 'ipv6', which are redundant beside a protocol's word."""
+    """Remove the keywords 'ip' and 'ipv6', which a protocol keyword such as 'tcp' makes redundant."""
     return {name: value for name, value in headers.items() if name not in ("ip", "ipv6")}
 
 
@@ -237,7 +254,10 @@ def _frame(request: TraceRequest, headers: Headers, source: Sender, to: Sender |
 
 
 def _ip(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
-    """An IP packet of the protocol that is asked about, or that is given. ends: 'src' and 'dst'."""
+    """Build the IP and transport headers for the protocol in `headers`, or else in `request`.
+
+    `ends` maps 'src' and 'dst' to the IP addresses.
+    """
     kind = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
     if word in ("", "ip", "ipv6"):
@@ -264,7 +284,7 @@ _ECHO = {"icmp": {"icmp_type": "8"}, "icmp6": {"icmpv6_type": "128"}}
 def _addresses(
     request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
 ) -> tuple[int, str, str]:
-    """IP version, source and destination."""
+    """Choose the IP version, the source address and the destination address of the packet."""
     family = request.version or _version(headers)
     for version, kind in ((4, "nw"), (6, "ipv6")):
         if family not in (None, version):
@@ -288,7 +308,7 @@ def _addresses(
 
 
 def _version(headers: Headers) -> int | None:
-    """Of IP, where the headers say it."""
+    """Return the IP version that the headers imply, or None if they imply no version."""
     word = protocol_word(headers)
     if word.endswith("6") or {"ipv6_src", "ipv6_dst"} & headers.keys():
         return 6
@@ -296,7 +316,7 @@ def _version(headers: Headers) -> int | None:
 
 
 def address_of(text: str | None) -> str:
-    """The text as an IP address; '' where it names an end."""
+    """Return the text as a normalised IP address, or '' if the text is not an IP address."""
     try:
         return str(ip_address(text or ""))
     except ValueError:
@@ -304,7 +324,7 @@ def address_of(text: str | None) -> str:
 
 
 def _from_outside(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
-    """A packet from an uplink or a port without an address of its own."""
+    """Build the headers of a packet whose source has no declared address, such as an uplink."""
     fields = {"dl_src": OUTSIDE}
     if "dl_type" not in headers and protocol_word(headers) != "arp":
         version = request.version or _version(headers) or 4
@@ -331,7 +351,7 @@ def _from_outside(request: TraceRequest, headers: Headers, source: Sender, to: S
 
 
 def in_network(source: Sender, headers: Headers) -> Sender:
-    """An uplink with several networks, in that of the packet's VLAN tag."""
+    """Return the sender with its network set from the packet's VLAN tag, if it is a trunk uplink."""
     node = source.topology.nodes.get(source.end)
     trunk = node.trunk if isinstance(node, Uplink) else {}
     networks = [network for network, tag in trunk.items() if str(tag) == headers.get("dl_vlan")]
@@ -339,7 +359,10 @@ def in_network(source: Sender, headers: Headers) -> Sender:
 
 
 def _tag(source: Sender, to: Sender | None, translated: bool) -> Headers:
-    """The VLAN tag that a packet for `to` has where it comes in. translated: to an outer address (NAT)."""
+    """Return the VLAN header that a packet for the endpoint `to` needs at its ingress port.
+
+    `translated` is true if the packet is sent to an outside NAT address of a router.
+    """
     node = source.topology.nodes.get(source.end)
     outer = sharing_routers(source.topology).keys() & node.trunk.keys() if isinstance(node, Uplink) else ()
     if isinstance(node, Uplink) and translated and outer:
@@ -360,7 +383,10 @@ def _tag(source: Sender, to: Sender | None, translated: bool) -> Headers:
 
 
 def _entry_mac(source: Sender, to: Sender | None) -> str:
-    """Destination MAC from outside: of the end, or of the gateway where it is behind one."""
+    """Return the destination MAC address for a packet that comes from outside the topology.
+
+    The address belongs to the gateway if the packet must be routed, and otherwise to the endpoint `to`.
+    """
     topology, network = source.topology, source.network
     if network in sharing_routers(topology) and (to is None or to.network != network):
         return topology.gateway_mac(network)

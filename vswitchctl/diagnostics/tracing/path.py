@@ -1,8 +1,9 @@
-"""Trace a packet's path by `ofproto/trace` of each switch: over links and tunnels, through conntrack.
+"""Follow a packet across links, tunnels and conntrack by running `ofproto/trace` on each switch.
 
-A trace ends where the packet leaves to another bridge, and where conntrack takes it. Another one goes on:
-over a veth pair or a tunnel with the packet as it left; after conntrack in the table where it resumes, with
-the state that conntrack would give, as Open vSwitch leaves that to the user. Nothing here models flows.
+One run of `ofproto/trace` ends when the packet leaves for another bridge or enters conntrack. This module
+then starts another run. After a veth pair or a tunnel, the new run uses the headers with which the packet
+left. After conntrack, the new run starts in the table in which processing resumes. Open vSwitch does not look
+up the conntrack state, so this module supplies the state. The module never simulates flows itself.
 """
 
 from __future__ import annotations
@@ -46,29 +47,38 @@ from vswitchctl.pipeline.trace_text import (
 )
 
 Appctl = Callable[..., str]
-"""Calls ovs-vswitchd: command and arguments in, text out. Raises UserError, Unreachable."""
+"""An `Appctl` sends a command with its arguments to ovs-vswitchd and returns the output.
+
+The call raises UserError if the command is rejected, and Unreachable if ovs-vswitchd does not reply.
+"""
 
 AppctlOf = Callable[..., str]
-"""Likewise, on the host of a bridge, which is the first argument."""
+"""An `AppctlOf` runs an ovs-appctl command on the host of the bridge in its first argument."""
 
 Cross = Callable[[str], HostNames]
-"""All names, with those of the host of a bridge that a tunnel leads to. Raises UserError, Unreachable."""
+"""A `Cross` function returns name lookup tables that include the host of a remote bridge.
+
+The function raises UserError or Unreachable if that host cannot be queried.
+"""
 
 Command = tuple[str, ...]
-"""A command to ovs-vswitchd with its arguments."""
+"""A `Command` holds the name and the arguments of a command to ovs-vswitchd."""
 
 MAX_TRACES = 256
-"""Maximum for one packet. A flood of two hundred ports with conntrack each takes as many."""
+"""At most this many trace commands are run for one packet.
+
+A packet that is flooded to 200 ports needs about 200 commands if each port uses conntrack.
+"""
 
 VID_PRESENT = 0x1000
-"""OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8."""
+"""This bit shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
 
 ZoneStates = Mapping[int, tuple[str, int]]
 
 
 def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
-    """Zone -> state and mark in conntrack of the reply to a packet with this path."""
+    """Map each conntrack zone on a packet's path to the state and the mark that the reply will get."""
     return {
         lookup.zone: (
             ESTABLISHED if lookup.state == REPLY else REPLY,
@@ -89,9 +99,11 @@ class _Todo(NamedTuple):
 
 
 class Walker:
-    """Traces one packet. remembered: zone -> state and mark of the connection that it is of.
+    """A tracer that follows one packet through all bridges on its path.
 
-    cross: without it, the path ends at a tunnel. translations: of the packet that this one is the reply to.
+    `remembered` maps conntrack zones to the state and the mark of the packet's connection. `cross` gives
+    access to other hosts. Without `cross`, the path ends at a tunnel. If the packet is a reply,
+    `translations` contains the NAT translations of the request.
     """
 
     def __init__(
@@ -116,7 +128,10 @@ class Walker:
         self._untranslated: tuple[str, Exit, dict[str, str]] | None = None
 
     def from_port(self, bridge: str, port: int) -> Walk:
-        """Its path when it enters there. Raises Unreachable, UserError."""
+        """Return the path of the packet when it enters through the given port.
+
+        Raise Unreachable or UserError if a switch on the path cannot trace the packet.
+        """
         steps = self.asking(bridge, port)
         try:
             command = next(steps)
@@ -127,7 +142,10 @@ class Walker:
             return walk
 
     def asking(self, bridge: str, port: int) -> Generator[Command, str, Walk]:
-        """As `from_port`, for batches: yields each trace's command, and is sent its output."""
+        """Trace the packet like `from_port`, but let the caller run the commands in batches.
+
+        The generator yields each trace command, and the caller sends back the output.
+        """
         fields = {**self._packet.fields, "in_port": str(port)}
         self._todo.append(_Todo(bridge, flow_text(fields), None, -1))
         for _ in range(MAX_TRACES):
@@ -173,21 +191,21 @@ class Walker:
             self._resume(fork, offset)
         if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
             self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
-        goes_on = [self._leave(output, traced, offset) for output in traced.outputs]
+        continues = [self._leave(output, traced, offset) for output in traced.outputs]
         if traced.steps and traced.steps[-1].table == NEXT_HOP_KNOWN.id:
-            goes_on.append(self._to_unresolved_next_hop(traced))
+            continues.append(self._to_unresolved_next_hop(traced))
         if traced.steps and (traced.steps[-1].bridge, traced.steps[-1].table) == (
             todo.bridge,
             FLOATING_KNOWN.id,
         ):
-            goes_on.append(self._to_possible_holders(traced))
+            continues.append(self._to_possible_holders(traced))
         if traced.mirror_port:
             self._walk.mirror_ports[len(self._walk.steps) - 1] = traced.mirror_port
-        if not traced.forks and not any(goes_on) and traced.steps:
+        if not traced.forks and not any(continues) and traced.steps:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
     def _to_unresolved_next_hop(self, traced: Traced) -> bool:
-        """Send the packet out of the uplink, as the switch does after the next hop has replied."""
+        """Record that the packet leaves through the uplink, as it will once the next hop is resolved."""
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final)
         port = self._walk.register(OUT_PORT, last)
@@ -199,7 +217,7 @@ class Walker:
         return True
 
     def _to_possible_holders(self, traced: Traced) -> bool:
-        """Send the packet to each interface that may reply for a virtual IP that is not resolved yet."""
+        """Continue the trace to each interface that may hold a virtual IP whose MAC address is unknown."""
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final, registers=True)
         address = unresolved_address(self._walk, last, fields)
@@ -216,7 +234,7 @@ class Walker:
         return Exit(bridge, port, step, self._walk.register(NETWORK, step), destination)
 
     def _measure(self, traced: Traced, measured: Measured, bridge: str, offset: int) -> None:
-        """Continue after check_pkt_larger (MTU), with its result for this size."""
+        """Continue the trace after the MTU check (check_pkt_larger), using the packet's size."""
         fields = headers(traced.final, registers=True)
         port = re.search(r"in_port=(\d+)", traced.final)
         bits = int(fields.get(TOO_LARGE.field.name, "0"), 0)
@@ -228,13 +246,13 @@ class Walker:
         self._todo.append(_Todo(bridge, flow_text(fields), measured.table, offset + measured.step))
 
     def _add(self, steps: Sequence[TraceStep], after: int) -> None:
-        """Append steps that follow each other, the first one step `after`."""
+        """Append consecutive steps to the path. The first new step follows the step with index `after`."""
         for number, step in enumerate(steps):
             self._walk.before.append(len(self._walk.steps) - 1 if number else after)
             self._walk.steps.append(step)
 
     def _leave(self, output: Output, traced: Traced, offset: int) -> bool:
-        """Follow an output over its link; False where nothing is behind the port."""
+        """Follow the packet out of a port. Return False if nothing is connected to the port."""
         port = output.bridge, output.port
         self._walk.outputs[offset + output.step] = output
         end = self._names.behind.get(port) or self._names.services.get(port)
@@ -242,9 +260,9 @@ class Walker:
             return False
         if output.vid is not None and f"{end}.{output.vid}" in self._names.vlans:
             end = f"{end}.{output.vid}"
-        far = self._names.tunnels.get((output.bridge, output.port))
-        if far is not None and self._cross is not None:
-            end, self._names = far, self._cross(far)
+        remote_bridge = self._names.tunnels.get((output.bridge, output.port))
+        if remote_bridge is not None and self._cross is not None:
+            end, self._names = remote_bridge, self._cross(remote_bridge)
         fields = headers(traced.final)
         exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
         if self._over_lan(output, end, fields, exit_):
@@ -256,44 +274,54 @@ class Walker:
         if peer is not None:
             vid = 0 if output.vid is None else VID_PRESENT | output.vid
             fields = {**fields, "in_port": str(peer), "vlan_tci": hex(vid)}
-            if far is not None:
+            if remote_bridge is not None:
                 fields["tun_id"] = hex(output.vni)
             self._todo.append(_Todo(end, flow_text(fields), None, exit_.step, Crossing(exit_, end, peer)))
         return True
 
     def _over_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
-        """Continue at other hosts' uplinks to a LAN; False where the frame goes to machines outside, too."""
+        """Continue the trace at the uplinks through which other hosts receive a frame from the LAN.
+
+        Return False if the frame may go to devices outside the topology.
+        """
         spec = self._names.bridges.get(output.bridge)
         lans = None if spec is None else self._names.lans.get(spec.owner.topology)
         if lans is None or self._cross is None:
             return False
-        mac, found = fields.get("dl_dst", ""), False
+        mac, has_receiver = fields.get("dl_dst", ""), False
         if translators := lans.translators(uplink, output.vid, fields):
             self._untranslated = uplink, exit_, fields
-        for bridge, other in translators or (lans.beyond(uplink, output.vid, mac) if mac else ()):
-            self._names, found = self._cross(bridge), True
-            at = (port for port, end in self._names.behind.items() if port[0] == bridge and end == other)
-            for _, port in at:
+        for bridge, peer_uplink in translators or (lans.beyond(uplink, output.vid, mac) if mac else ()):
+            self._names, has_receiver = self._cross(bridge), True
+            uplink_ports = (
+                port for port, end in self._names.behind.items() if port[0] == bridge and end == peer_uplink
+            )
+            for _, port in uplink_ports:
                 tag = hex(VID_PRESENT | output.vid if output.vid is not None else 0)
                 flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
                 crossing = Crossing(exit_, bridge, port)
                 self._todo.append(_Todo(bridge, flow, None, exit_.step, crossing, bool(translators)))
-        return found and not int(mac[:2], 16) & 1
+        return has_receiver and not int(mac[:2], 16) & 1
 
     def _across(self, output: Output, end: str) -> int | None:
-        """The port at the other bridge; None of a patch port, which the same trace goes through."""
+        """Return the number of the port at which the packet enters the next bridge.
+
+        Return None for a patch port, because `ofproto/trace` follows patch ports by itself.
+        """
         ports: Mapping[PortKey, OvsPortSpec] = self._names.ports
         owner = self._names.port_owners.get((output.bridge, output.port))
         tunnel = (output.bridge, output.port) in self._names.tunnels
         for key, spec in ports.items():
-            same = self._names.towards.get(key) == output.bridge if tunnel else spec.owner == owner
-            if key.bridge == end and same and spec.type != "patch":
+            is_peer = self._names.towards.get(key) == output.bridge if tunnel else spec.owner == owner
+            if key.bridge == end and is_peer and spec.type != "patch":
                 return self._names.ofports.get(key)
         return None
 
     def _resume(self, fork: Fork, offset: int) -> None:
         if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
-            return  # The marked first pass decides nothing, see openflow_apps/nat/fragments.py.
+            # A fragment passes table nat_fragments twice. The first pass has pkt_mark set and does not affect
+            # the verdict (see openflow_apps/nat/fragments.py).
+            return
         zone_field = re.search(r"ct_zone=(0x[0-9a-f]+|\d+)", fork.flow)
         zone = int(zone_field[1], 0) if zone_field else 0
         lookup = self._conntrack(fork, zone)
@@ -302,7 +330,8 @@ class Walker:
         fields = headers(fork.flow, registers=True) | {"in_port": port[1] if port else "0"}
         tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
         if fork.table in TRANSLATED_TABLES:
-            # Open vSwitch simulates NAT by itself, though never of a reply: begin with the packet before it.
+            # `ofproto/trace` simulates NAT, but never for a reply. The code therefore restores the
+            # untranslated headers and applies the translation itself.
             fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:
@@ -316,16 +345,22 @@ class Walker:
         self._todo.append(_Todo(fork.bridge, flow, fork.table, offset + fork.step))
 
     def _translation(self, fork: Fork, zone: int, fields: dict[str, str], offset: int) -> Translation | None:
-        """NAT of the packet: of the connection that it is of, else as the flow has it for a new one."""
+        """Return the NAT translation that applies to the packet, or None.
+
+        An existing connection keeps its translation. For a new connection, the flow's `nat` action decides.
+        """
         if (reply := reply_translation(self._translations, fields, zone)) is not None:
             return reply
         entries = () if self._translations else self._dumped(fork, zone)
-        known = (entry_translation(line, fields, zone) for line in entries)
-        new = flow_translation(self._walk.steps[offset + fork.step].actions, fields, zone)
-        return next(filter(None, known), new)
+        existing_translations = (entry_translation(line, fields, zone) for line in entries)
+        new_translation = flow_translation(self._walk.steps[offset + fork.step].actions, fields, zone)
+        return next(filter(None, existing_translations), new_translation)
 
     def _conntrack(self, fork: Fork, zone: int) -> ConntrackLookup:
-        """State and mark of the packet's connection: of its entry, else as conntrack would set them."""
+        """Return the conntrack state and the conntrack mark of the packet's connection.
+
+        If conntrack has no entry for the connection, return the values that conntrack would assign.
+        """
         connection = self._packet.connection
         if connection is None:
             return ConntrackLookup(zone, UNTRACKED, 0, known=False)
@@ -334,7 +369,7 @@ class Walker:
         return look_up(connection, self._told, zone, lambda: self._dumped(fork, zone))
 
     def _dumped(self, fork: Fork, zone: int) -> list[str]:
-        """The connections of a zone."""
+        """Return the lines that dpctl/dump-conntrack prints for a zone."""
         if fork.bridge not in self._names.bridges:
             return []
         kind = self._names.bridge(fork.bridge).datapath_type

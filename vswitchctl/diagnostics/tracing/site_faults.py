@@ -33,18 +33,18 @@ class HostDown(Unreachable):
 
 
 class Block(NamedTuple):
-    """A blockage and the fault that causes it."""
+    """A place at which packets are blocked, and the fault that blocks them."""
 
     fault: HealthView
     blockage: Blockage
 
 
 class HostFaults:
-    """The faults of one host, indexed by the place at which they lose packets."""
+    """The faults of one host, indexed by the place at which they cause packet loss."""
 
     def __init__(self, views: Sequence[HealthView] = ()) -> None:
         faults = [view for view in views if view.is_fault]
-        # A fault that another fault of the host explains comes last, so that a trace names the cause.
+        # Root causes are sorted before their consequences, so that a trace reports the root cause.
         causes = {view.cause for view in faults}
         faults.sort(key=lambda view: not causes.isdisjoint(view.explained_by))
         self.all = faults
@@ -69,9 +69,10 @@ class HostFaults:
 
 
 class SiteFaults:
-    """The faults for one trace or one verification. Each host is asked once, when it is first needed.
+    """The faults of the hosts in one trace or verification.
 
-    Several threads may use the object if each of them asks for another host.
+    Each host is queried once, when its faults are first needed. Several threads may use the object if each
+    thread queries a different host.
     """
 
     def __init__(self, host: str, health: ReadHealth = lambda _: (), peers: Peers | None = None) -> None:
@@ -82,7 +83,7 @@ class SiteFaults:
 
     @property
     def blocks_packets(self) -> bool:
-        """Return whether any host that was asked so far loses packets."""
+        """Check whether any host that was queried so far has a fault that causes packet loss."""
         return any(faults.blocks_packets for faults in self._faults.values())
 
     def of(self, host: str) -> HostFaults:
@@ -97,12 +98,12 @@ class SiteFaults:
         return [fault for host in hosts for fault in host.all if fault.topology == topology]
 
     def read_all(self, hosts: Iterable[str]) -> None:
-        """Ask these hosts concurrently."""
+        """Read the faults of the given hosts concurrently."""
         with ThreadPoolExecutor(AT_ONCE) as threads:
             list(threads.map(self.of, set(hosts) - self._faults.keys()))
 
     def require_running(self, host: str) -> None:
-        """Raise HostDown if a request to the switch of this host would only time out."""
+        """Raise HostDown if the host or its switch is down, so that no request has to time out."""
         stopped = self.of(host).stopped
         if stopped is not None:
             raise HostDown.from_fault(stopped)
@@ -114,7 +115,7 @@ class SiteFaults:
             return ()
         try:
             return [HealthView.model_validate_json(line) for line in self._peers.ask(host, _QUESTION).lines()]
-        except UserError:  # An older release does not have the route, so nothing is known.
+        except UserError:  # An older release lacks the health API, so the host's faults are unknown.
             return ()
         except Unreachable as error:
             return (silent_host(host, error),)

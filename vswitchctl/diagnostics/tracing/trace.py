@@ -1,4 +1,4 @@
-"""Packet tracing (traceflow): from the ingress port to the destination and back, across hosts."""
+"""Trace a packet across hosts, from its ingress port to its destination, and then trace the reply."""
 
 from __future__ import annotations
 
@@ -54,7 +54,10 @@ from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 
 class TraceService:
-    """Thread-safe. The traced packet is never sent, but the hosts on its path may send health probes."""
+    """The service that traces packets. It is thread-safe.
+
+    The traced packet is never sent, but the hosts on its path may send health probes.
+    """
 
     def __init__(
         self,
@@ -65,7 +68,11 @@ class TraceService:
         whole: Callable[[], Intent] = dict,
         health: ReadHealth = lambda _: (),
     ) -> None:
-        """peers: daemons of other hosts. whole: every topology, also those with no part on this host."""
+        """Create the service.
+
+        `peers` is the client for the daemons of other hosts. `whole` returns all topologies, including
+        topologies that do not use this host.
+        """
         self._flows = flows
         self._loop = loop
         self._appctl = appctl
@@ -74,7 +81,10 @@ class TraceService:
         self._health = health
 
     def trace(self, request: TraceRequest) -> TraceView:
-        """Path and verdict of the packet, and of its reply. Raises NotFound, UserError, Unreachable."""
+        """Return the path and the verdict for the requested packet and for its reply.
+
+        Raise NotFound or UserError for an invalid request, and Unreachable if a host does not reply.
+        """
         owners = self._loop.snapshot().last_pass.desired.cookies
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(self._flows.names(), owners, self._appctl, self._peers, self._whole, faults)
@@ -118,12 +128,14 @@ class TraceService:
 
 
 def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
-    good = reply.verdict == "delivered"
-    outcome = "the reply comes back" if good else f"the reply does not come back: {reply.sentence}"
+    is_delivered = reply.verdict == "delivered"
+    outcome = "the reply comes back" if is_delivered else f"the reply does not come back: {reply.sentence}"
     sentence = f"{forth.sentence}; {outcome}"
     if reply.fault is not None:
         sentence = f"the packet arrives at {to}, but the reply packet is then {reply.sentence}"
-    return TraceView(source=source.end, to=to, sentence=sentence, delivered=good, forth=forth, back=reply)
+    return TraceView(
+        source=source.end, to=to, sentence=sentence, delivered=is_delivered, forth=forth, back=reply
+    )
 
 
 def _services() -> list[TracedService]:
@@ -155,7 +167,10 @@ def _served(
 
 
 def _to_undeclared(forth: Way, source: Sender, address: str) -> Way:
-    """Say that the packet leaves the declared network, without claiming that its destination exists."""
+    """Reword a trace result to say that the packet leaves the topology for an undeclared address.
+
+    The new text does not claim that the destination exists.
+    """
     exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
     sentence = (
         f"the packet from {source.end} leaves the topology through {exits}; the topology does not declare "
@@ -165,7 +180,7 @@ def _to_undeclared(forth: Way, source: Sender, address: str) -> Way:
 
 
 def _refuse_long(source: Sender, size: int) -> None:
-    """Raise UserError where an interface's own kernel would not send the packet."""
+    """Raise UserError if the packet exceeds the MTU of its source, whose kernel would not send it."""
     interface = source.topology.interface(source.end)
     if interface is not None:
         mtu = interface.mtu or network_mtus(source.topology)[interface.network]
@@ -194,7 +209,10 @@ def _way(
     answered: Walk | None = None,
     told: GivenConnection | None = None,
 ) -> tuple[Way, Walk]:
-    """answered: the path of the packet that this one is the reply to."""
+    """Trace a packet in one direction, and return the API view and the raw path.
+
+    If the packet is a reply, `answered` is the path of the request.
+    """
     stopped_hosts: list[HostDown] = []
 
     def cross(node: str) -> HostNames:
@@ -204,8 +222,8 @@ def _way(
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
-    remembered, translations = (reply_states(answered), answered.translations) if answered else ({}, ())
-    walker = Walker(hosts.appctl, hosts.names, packet, remembered, told, cross, translations)
+    zone_states, translations = (reply_states(answered), answered.translations) if answered else ({}, ())
+    walker = Walker(hosts.appctl, hosts.names, packet, zone_states, told, cross, translations)
     walk = walker.from_port(source.bridge, source.port)
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
@@ -214,20 +232,20 @@ def _way(
     decision = judge.judge_with_faults(walk, packet, source, to, goal, losses)
     if stopped_hosts and decision.verdict in ("dropped", "elsewhere") and decision.loss is None:
         raise stopped_hosts[0]
-    cut_off = set(hosts.names.tunnels.values())
+    remote_bridges = set(hosts.names.tunnels.values())
     arrived = sorted(end for end in walk.reached if losses.before_end(end) is None)
-    ends = tuple(end for end in arrived if end not in cut_off)
+    ends = tuple(end for end in arrived if end not in remote_bridges)
     reached = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
     if decision.loss is not None:
         reached = decision.loss.step
-    shown = walk.way_to(reached) if reached is not None else _to_the_end(walk, decision.decided)
+    shown_steps = walk.way_to(reached) if reached is not None else _to_the_end(walk, decision.decided)
     way = Way(
         packet=flow_text(packet.fields),
         bridge=source.bridge,
         verdict=decision.verdict,
         sentence=decision.sentence,
-        hops=tuple(judge.hop(walk.steps[number]) for number in shown),
-        decided=shown.index(decision.decided) if decision.decided in shown else None,
+        hops=tuple(judge.hop(walk.steps[number]) for number in shown_steps),
+        decided=shown_steps.index(decision.decided) if decision.decided in shown_steps else None,
         reached=ends,
         states=tuple(
             f"zone {lookup.zone}: {lookup.state}" + (" (existing connection)" if lookup.known else "")
@@ -241,9 +259,10 @@ def _way(
 
 
 def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -> tuple[Destination, str]:
-    """Return the goal of a packet for an address, and its description.
+    """Return where a packet for an IP address must arrive, and a description of that destination.
 
-    Besides the uplinks, the goal can be the network's service or an endpoint that is the next hop of a route.
+    The destination can be an uplink, the network's service, an endpoint that is reached through NAT, or an
+    endpoint that is the next hop of a route.
     """
     if any(service.endpoint(source.network) in walk.reached for service in _services()):
         return Destination(frozenset(), anything=True), address
@@ -267,13 +286,16 @@ def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
 
 
 def _to_the_end(walk: Walk, decided: int | None) -> list[int]:
-    """The path of a packet that did not arrive: the branch with the deciding step, up to its end."""
+    """Return the steps to show for an undelivered packet: the whole branch that contains `decided`."""
     paths = [walk.way_to(end) for end in walk.ends]
     return next((path for path in paths if decided in path), list(range(len(walk.steps))))
 
 
 def _told(request: TraceRequest, packet: Packet) -> GivenConnection | None:
-    """The packet's connection, as the request gives it. Raises UserError where that is ambiguous."""
+    """Return the connection that the request describes, or None if it describes no connection.
+
+    Raise UserError if the options are invalid or conflict with each other.
+    """
     if bool(request.ct_state) + bool(request.established) > 1:
         raise UserError(
             "--established and --ct-state both set the conntrack state", "use only one of the two options"
@@ -299,7 +321,10 @@ def _told(request: TraceRequest, packet: Packet) -> GivenConnection | None:
 
 
 def _end_at(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
-    """The one end that a packet came to, which answers; behind a Linux bridge the one that it is for."""
+    """Return the endpoint that received the packet, or None unless there is exactly one receiver.
+
+    `otherwise` is the intended receiver. That endpoint is returned if the packet reached its Linux bridge.
+    """
     if len(walk.reached) != 1:
         return None
     (end,) = walk.reached
@@ -309,7 +334,10 @@ def _end_at(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | No
 
 
 def _destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
-    """An end, by its name, or by its address in a network that the source can reach; None: neither."""
+    """Find the destination endpoint by name or by IP address, or return None.
+
+    An address is looked up among the NAT addresses and in the networks that the source can reach.
+    """
     text = request.to or headers.get("nw_dst") or headers.get("ipv6_dst") or ""
     try:
         address = str(ip_address(text))
@@ -331,32 +359,36 @@ def _destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: H
         for end, interface in topology.endpoints().items():
             if interface.network == network and address in _addresses(interface.ip, version):
                 hosts.meet(f"{topology.name}/{end}")
-                with suppress(UserError):  # an end that is plugged into nothing now
+                with suppress(UserError):  # An endpoint that is currently disconnected is skipped.
                     return find_sender(hosts.names, f"{topology.name}/{end}")
     return None
 
 
 def _translated(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
-    """The interface behind an outer address of a router (NAT)."""
+    """Return the interface to which a router translates an outside NAT address, or None."""
     protocol = protocol_word(headers) or request.protocol
     port = int(headers.get(f"{protocol}_dst") or request.port or 0)
-    found = behind(source.topology, address, protocol, port)
-    return None if found is None else f"{source.topology.name}/{found.end}"
+    nat_target = behind(source.topology, address, protocol, port)
+    return None if nat_target is None else f"{source.topology.name}/{nat_target.end}"
 
 
 def _holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
-    """Where a floating address behind a gateway may be: ends, or the Linux bridges before them."""
+    """Return the endpoints that may hold a virtual IP in another network of the source's router.
+
+    An endpoint on a Linux bridge is represented by that bridge.
+    """
     address, topology = address_of(text), source.topology
     routers = router_of(topology)
     holders = set[str]()
     for network in routers if address else ():
         if network != source.network and routers[network] == routers.get(source.network):
             for end in possible_holders(topology, network, address):
-                entered = end
-                with suppress(UserError, Unreachable):  # plugged into nothing, or on a host that is down
+                receiver = end
+                # The endpoint may be disconnected, or its host may be down.
+                with suppress(UserError, Unreachable):
                     hosts.meet(f"{topology.name}/{end}")
-                    entered = find_sender(hosts.names, f"{topology.name}/{end}").via or end
-                holders.add(entered)
+                    receiver = find_sender(hosts.names, f"{topology.name}/{end}").via or end
+                holders.add(receiver)
     return frozenset(holders)
 
 
@@ -366,19 +398,25 @@ def _addresses(texts: Iterable[str], version: int) -> list[str]:
 
 
 def _goal(source: Sender, to: Sender | None) -> Destination:
-    """The end, or the Linux bridge before it; for an address anything outside."""
+    """Return the places at which a packet counts as delivered.
+
+    A packet for an endpoint must reach the endpoint or its Linux bridge. Any other packet must reach an
+    uplink or a Linux bridge.
+    """
     if to is not None:
-        same = (to.topology.name, to.network) == (source.topology.name, source.network)
+        same_network = (to.topology.name, to.network) == (source.topology.name, source.network)
         routers = router_of(source.topology)
-        joined = to.topology.name == source.topology.name and source.network in routers
-        joined = joined and routers[source.network] == routers.get(to.network)
+        same_router = to.topology.name == source.topology.name and source.network in routers
+        same_router = same_router and routers[source.network] == routers.get(to.network)
         return Destination(
-            frozenset({to.via or to.end}), True, "" if same or joined else f"network {to.network}"
+            frozenset({to.via or to.end}),
+            True,
+            "" if same_network or same_router else f"network {to.network}",
         )
     nodes = source.topology.nodes
     uplinks = {name for name, node in nodes.items() if node.kind == "uplink"}
-    linux = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
-    return Destination(frozenset(uplinks | linux))
+    linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
+    return Destination(frozenset(uplinks | linux_bridges))
 
 
 def _not_ours(source: Sender, to: Sender, packet: Packet) -> TraceView:

@@ -1,6 +1,7 @@
-"""Address translation (NAT) of a traced packet: as conntrack has it, else as the flow says. Pure.
+"""Determine the NAT translation of a traced packet from conntrack, or else from the flow's actions.
 
-Open vSwitch's own trace ends where conntrack translates, and shows the packet behind it as it was before.
+A run of `ofproto/trace` ends when the packet enters conntrack, and does not apply the translation that
+conntrack has stored.
 """
 
 from __future__ import annotations
@@ -12,13 +13,13 @@ from typing import NamedTuple
 from vswitchctl.pipeline.tables import NAT_IN_DONE, NAT_OUT_DONE
 
 TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
-"""Where packets go on after a translation."""
+"""A packet continues in one of these tables after NAT."""
 
 _NAT = re.compile(r"nat\((src|dst)=([\d.]+)(?:-[\d.]+)?(?::(\d+))?")
 _SIDE = re.compile(r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+)(?:,sport=(\d+),dport=(\d+))?")
 _PORTED = ("tcp", "udp", "sctp")
 TRANSLATED_FIELDS = frozenset(f"{kind}_{side}" for kind in ("nw", *_PORTED) for side in ("src", "dst"))
-"""The fields that a translation may change."""
+"""NAT may change these header fields."""
 
 
 class Translation(NamedTuple):
@@ -60,36 +61,45 @@ def _end(fields: dict[str, str], side: str) -> tuple[str, str]:
 
 
 def flow_translation(actions: Iterable[str], fields: dict[str, str], zone: int) -> Translation | None:
-    """The translation that a flow gives to a new connection: of a pool its first address."""
-    found = _NAT.search(" ".join(actions))
-    if found is None:
+    """Return the translation that a flow's `nat` action gives to a new connection, or None.
+
+    If the action has an address pool, the first address of the pool is used.
+    """
+    nat_action = _NAT.search(" ".join(actions))
+    if nat_action is None:
         return None
-    side, address, port = found.groups()
+    side, address, port = nat_action.groups()
     before = _end(fields, side)
     return Translation(zone, side, before, (address, port or before[1]), is_new=True)
 
 
 def reply_translation(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Translation | None:
-    """The translation of a reply: the reverse of one that the first packet was given, the last one first."""
-    for one in reversed(done):
-        side = "dst" if one.side == "src" else "src"
-        now = _end(fields, side)
-        if one.zone == zone and now == one.after:
-            return Translation(zone, side, now, one.before)
+    """Return the NAT translation of a reply, which reverses a translation of the request.
+
+    `done` contains the translations of the request. The latest matching translation is reversed.
+    """
+    for translation in reversed(done):
+        side = "dst" if translation.side == "src" else "src"
+        current = _end(fields, side)
+        if translation.zone == zone and current == translation.after:
+            return Translation(zone, side, current, translation.before)
     return None
 
 
 def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translation | None:
-    """That of a connection in conntrack, by a line of dpctl/dump-conntrack; None of another one's."""
+    """Return the NAT translation that a line of dpctl/dump-conntrack defines for the packet.
+
+    Return None if the line describes another connection or has no translation.
+    """
     sides = {side: ends for side, *ends in _SIDE.findall(line)}
     source, destination = _end(fields, "src"), _end(fields, "dst")
-    for own, other in (("orig", "reply"), ("reply", "orig")):
-        if own in sides and other in sides:
-            mine, theirs = sides[own], sides[other]
-            if ((mine[0], mine[2]), (mine[1], mine[3])) == (source, destination):
+    for direction, opposite in (("orig", "reply"), ("reply", "orig")):
+        if direction in sides and opposite in sides:
+            forward, reverse = sides[direction], sides[opposite]
+            if ((forward[0], forward[2]), (forward[1], forward[3])) == (source, destination):
                 for side, before, after in (
-                    ("src", source, (theirs[1], theirs[3])),
-                    ("dst", destination, (theirs[0], theirs[2])),
+                    ("src", source, (reverse[1], reverse[3])),
+                    ("dst", destination, (reverse[0], reverse[2])),
                 ):
                     if before != after:
                         return Translation(zone, side, before, after)
@@ -97,7 +107,7 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
 
 
 def translated(fields: dict[str, str], by: Translation) -> dict[str, str]:
-    """The packet's fields afterwards."""
+    """Return the header fields of a packet after a NAT translation."""
     address, port = by.after
     ports = {f"{kind}_{by.side}": port for kind in _PORTED if port and f"{kind}_{by.side}" in fields}
     return {**fields, f"nw_{by.side}": address, **ports}

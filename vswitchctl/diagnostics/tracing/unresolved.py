@@ -1,4 +1,4 @@
-"""Describe the address that the switch must resolve before it can forward a packet. Pure."""
+"""Describe the address that the switch must resolve before it can forward a packet."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:
     """Return the address for which the gateway would send an ARP request or a neighbour solicitation."""
     words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
     packed = b"".join(walk.register(word, step).to_bytes(4) for word in words)
-    # For a packet that is addressed to a virtual IP, the flows copy the destination instead of a constant.
+    # For a virtual IP, the flows copy the packet's destination into the next-hop registers. The trace then
+    # shows no register value, so the destination is read from the headers.
     return str(ip_address(packed)) if any(packed) else fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 

@@ -1,4 +1,4 @@
-"""Verdict on a traced packet (delivered, dropped, rejected), and the flow that decided it. Pure."""
+"""Determine whether a traced packet is delivered, dropped or rejected, and by which flow."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ from vswitchctl.pipeline.words import Names, action_words, match_words, table_wo
 
 
 class Destination(NamedTuple):
-    """Where a packet has to arrive: at any of `wanted`, or anywhere (`anything`).
+    """The places at which a traced packet counts as delivered.
 
-    end: it is an end, and no address. apart: its network, where no router leads. floating: the floating
-    address that one of `wanted` has.
+    The packet must reach one of the names in `wanted`. If `anything` is true, any receiver counts. `end` is
+    true if the destination is an endpoint rather than a bare address. `apart` names the destination's network
+    if no router leads there. `floating` is set if the destination is a virtual IP.
     """
 
     wanted: frozenset[str]
@@ -41,12 +42,15 @@ class Destination(NamedTuple):
 
 
 class Judge(FlowOrigins):
-    """Finds the verdict on a packet. The features explain the decisions of their own tables."""
+    """An evaluator that derives the verdict on a packet from its traced path.
+
+    Each feature explains the decisions of its own OpenFlow tables.
+    """
 
     def hop(self, step: TraceStep) -> Hop:
         names = self.names.of_bridge(step.bridge) if step.bridge in self.names.bridges else Names()
         cause = self.owner(step)
-        does = action_words(",".join(step.actions), names)
+        action_description = action_words(",".join(step.actions), names)
         match = "nothing matched" if step.priority is None else match_words(step.match, names)
         return Hop(
             bridge=step.bridge,
@@ -54,7 +58,7 @@ class Judge(FlowOrigins):
             priority=step.priority,
             match=step.match,
             actions=step.actions,
-            words=f"{match} → {does}",
+            words=f"{match} → {action_description}",
             cookie=f"0x{step.cookie:016x}" if step.cookie else "",
             entity=cause[0].text if cause else "",
             rule=cookies.shown_rule(*cause) if cause else 0,
@@ -62,7 +66,10 @@ class Judge(FlowOrigins):
         )
 
     def judge(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
-        """The verdict on a packet to `to`, which is reached where the goal is."""
+        """Return the verdict on a traced packet.
+
+        `goal` says where the packet must arrive. `to` is the name of the destination in the verdict's text.
+        """
         reached_ends = walk.reached.keys()
         reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
         if reached:
@@ -87,23 +94,25 @@ class Judge(FlowOrigins):
             f"destination {to} is in {goal.apart}, and no route leads to that network: " if goal.apart else ""
         )
         if walk.ends:
-            last = max(walk.ends, key=lambda one: _weight(walk.steps[one]))
+            last = max(walk.ends, key=lambda number: _weight(walk.steps[number]))
             bridge = walk.steps[last].bridge
             if bridge not in self.names.bridges:
                 sentence = f"dropped on bridge {bridge}, which vswitchctl does not manage"
                 return Decision("dropped", sentence, last, reason="vswitchctl does not manage this bridge")
             decision = self._ended(walk, last, packet, source)
             return decision._replace(sentence=prefix + decision.sentence)
-        others = ", ".join(map(end_words, sorted(walk.reached)))
+        receivers = ", ".join(map(end_words, sorted(walk.reached)))
         sentence = (
-            f"the packet goes to {others} instead of {to}" if others else f"the packet does not reach {to}"
+            f"the packet goes to {receivers} instead of {to}"
+            if receivers
+            else f"the packet does not reach {to}"
         )
         return Decision("elsewhere", prefix + sentence, max(walk.reached.values(), default=0))
 
     def judge_with_faults(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination, losses: Losses
     ) -> Decision:
-        """Return the verdict of the flows, unless a fault loses the packet before they decide."""
+        """Return the verdict of the flows, unless a fault causes the loss of the packet earlier."""
         lost = {end: end_loss for end in walk.reached if (end_loss := losses.before_end(end))}
         arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
         decision = self.judge(arrived, packet, source, to, goal)
@@ -117,10 +126,10 @@ class Judge(FlowOrigins):
         return by_flows if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
 
     def _allowed(self, walk: Walk, step: int, sentence: str) -> Decision:
-        """Delivered, by the last rule that allowed it. Named is also what translated it (NAT)."""
-        for one in walk.translations:
-            cause = self.owner(walk.steps[one.step])
-            sentence += f", {one.text}" + (self.line(*cause) if cause else "")
+        """Return the verdict "delivered", naming the NAT translations and the last allowing rule."""
+        for translation in walk.translations:
+            cause = self.owner(walk.steps[translation.step])
+            sentence += f", {translation.text}" + (self.line(*cause) if cause else "")
         for hooks in load_hooks(TraceHooks).values():
             number = hooks.find_allowing_step(self, walk, step) if hooks.find_allowing_step else None
             if number is not None and (cause := self.owner(walk.steps[number])):
@@ -202,6 +211,9 @@ def _spoken(ends: Set[str]) -> str:
 
 
 def _weight(step: TraceStep) -> int:
-    """Rank of a drop where there are several: a rule before a lookup, a later table first."""
+    """Rank a drop, so that the verdict can report the most relevant of several drops.
+
+    A drop in a policy table ranks above a failed lookup. Otherwise, the later table ranks higher.
+    """
     is_policy = any(step.table in hooks.policy_tables for hooks in load_hooks(TraceHooks).values())
     return step.table + (1000 if is_policy else 0)

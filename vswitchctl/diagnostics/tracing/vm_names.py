@@ -1,4 +1,4 @@
-"""Find the endpoints of a VM that a trace names as NETWORK/DOMAIN. Pure."""
+"""Find the endpoints of a VM that a trace names as NETWORK/DOMAIN."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
 
 
 def unknown_vm(intent: Intent, text: str) -> NotFound | None:
-    """Return the error for a text that names a network but none of its VMs. Otherwise, return None."""
+    """Return the "no such VM" error if the network in 'NETWORK/DOMAIN' exists, or else None."""
     *topology, network, domain_name = text.split("/") if "/" in text else ("", "")
     if not topology and network in intent:
         return None
-    having = [
+    with_network = [
         stored
         for name, stored in intent.items()
         if topology in ([], [name]) and network in stored.topology.networks
     ]
-    if not having:
+    if not with_network:
         return None
-    members = (member for stored in having for member in stored.members if member.network == network)
+    members = (member for stored in with_network for member in stored.members if member.network == network)
     names = sorted({member.domain_name for member in members} - {domain_name})
     remedy = one_of(domain_name, names, "use one of these VMs:") or "to list the VMs, run: vswitchctl vm list"
     return NotFound(f"network '{network}' has no VM '{domain_name}'", remedy)

@@ -1,4 +1,4 @@
-"""The path that a traced packet takes through the flows. Pure."""
+"""Record the path that a traced packet takes through the flows."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class Walk:
     outputs: dict[int, Output] = field(default_factory=dict)
 
     def way_to(self, step: int) -> list[int]:
-        """The steps up to this one, in order."""
+        """Return the indexes of the steps from the start of the path to `step`, in order."""
         steps = []
         while step >= 0:
             steps.append(step)
@@ -89,13 +89,13 @@ class Walk:
         return steps[::-1]
 
     def arrive(self, end: str, exit_: Exit, fields: dict[str, str]) -> None:
-        """Record that a copy of the packet with these header fields was sent to an end."""
+        """Record that a copy of the packet with these headers was sent to the endpoint or node `end`."""
         self.reached.setdefault(end, exit_.step)
         self.arrived.setdefault(end, fields)
         self.exits.setdefault(end, []).append(exit_)
 
     def register(self, bits: Bits, step: int) -> int:
-        """Return the value that the flows up to a step last wrote to a register or matched in it."""
+        """Return the value of a register after a step, from the latest flow that set or matched it."""
         while step >= 0:
             value = _register_value(bits, (*reversed(self.steps[step].actions), self.steps[step].match))
             if value is not None:
@@ -108,7 +108,7 @@ _NUMBER = r"(0x[0-9a-f]+|\d+)"
 _MATCH = re.compile(rf"(?:^|,)(reg\d+)={_NUMBER}(?:/{_NUMBER})?")
 _SET_FIELD = re.compile(rf"set_field:{_NUMBER}(?:/{_NUMBER})?->(reg\d+)$")
 _LOAD = re.compile(rf"load:{_NUMBER}->(reg\d+)\[(?:(\d+)(?:\.\.(\d+))?)?\]$")
-"""A trace prints a write to a register in either of these two forms (ovs-actions(7))."""
+"""A trace prints a write to a register as either `set_field` or `load` (ovs-actions(7))."""
 
 _ALL_BITS = "0xffffffff"
 

@@ -1,4 +1,4 @@
-"""Select the steps of one copy of a traced packet, and group them by bridge. Pure."""
+"""Select the steps of one copy of a traced packet, and group them by bridge."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.pipeline.trace_text import TraceStep
 _NEXT_TABLE = re.compile(r"(?:goto_table:|resubmit\(,|[(,]table=)(\d+)")
 
 Visit = list[int]
-"""The steps of a packet from its entry into a bridge until it leaves that bridge or is dropped."""
+"""A `Visit` lists the trace steps from a packet's entry into a bridge until its exit or drop."""
 
 
 def visits_up_to(walk: Walk, last: int) -> list[Visit]:
@@ -56,9 +56,9 @@ def _next_ids(step: TraceStep) -> set[int]:
 
 
 def leads_to(step: TraceStep, *tables: Table) -> bool:
-    """Check whether the actions of a step send the packet to one of these tables.
+    """Check whether the actions of a step send the packet to one of the given tables.
 
-    An inserted table counts as the first built-in table of its stage.
+    A table that was inserted into a pipeline stage counts as the first built-in table of that stage.
     """
     targets = filter(None, map(find_table, _next_ids(step)))
     target_ids = {target.stage.entry_id if target.stage else target.id for target in targets}

@@ -20,7 +20,10 @@ from vswitchctl.model.views.trace import Stage
 
 
 def bridge_stages(context: Context, visit: Visit, sender: str) -> Iterator[Stage]:
-    """Yield the stages of one visit. `sender` is the endpoint behind the ingress port, or ''."""
+    """Yield the stages of one pass of a packet through a bridge.
+
+    `sender` is the endpoint at the ingress port, or '' if the port has no endpoint.
+    """
     for definition, group in groupby(visit, lambda number: _definition_at(context, number)):
         numbers = list(group)
         stages = list(definition.describe(context, StageSteps(numbers, visit[-1], sender)))

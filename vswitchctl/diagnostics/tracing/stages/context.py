@@ -1,4 +1,4 @@
-"""The facts of one traced direction from which its stages are derived."""
+"""Hold the data that is needed to summarise the path of one traced packet as stages."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Context:
         return self.names(step).networks.get(self.walk.register(NETWORK, step), "")
 
     def receiver(self, step: int) -> str:
-        """Return what is connected to the output port that the flows have chosen by the given step."""
+        """Return the peer of the output port that is selected for the packet after a trace step."""
         port = self.walk.steps[step].bridge, self.walk.register(OUT_PORT, step)
         return self.hosts.names.behind.get(port, "")
 
@@ -73,7 +73,7 @@ class Context:
     def stage(
         self, kind: StageKind, bridge: str, text: str, cause: tuple[Owner, int] | None = None, **fields: Any
     ) -> Stage:
-        """Create a stage on a bridge. `cause` is the entity and the rule that decide in this stage."""
+        """Create a trace stage on a bridge. `cause` is the entity and the rule that handle the packet."""
         if cause is not None:
             source = self.hosts.names.source(*cause)
             fields |= {"entity": cause[0].text, "rule": cookies.shown_rule(*cause), "source": source}
@@ -82,7 +82,7 @@ class Context:
     def stage_at(
         self, kind: StageKind, step: int, text: str, cause: tuple[Owner, int] | None = None
     ) -> Stage:
-        """Create the stage of a step. The stage stops the packet if that step drops it."""
+        """Create the stage for a trace step, and set its `stops` flag if the step drops the packet."""
         return self.stage(kind, self.walk.steps[step].bridge, text, cause, stops=step == self.dropping_step)
 
     def drop_stage(self, kind: StageKind, step: int, cause: tuple[Owner, int] | None = None) -> Stage:

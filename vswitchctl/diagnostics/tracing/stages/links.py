@@ -12,9 +12,10 @@ from vswitchctl.model.views.trace import Stage
 
 
 def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
-    """Return the stage in which the output of a step carries the packet to another bridge."""
+    """Return the stage that describes how the packet travels to another bridge after step `number`."""
     output, names = context.walk.outputs.get(number), context.hosts.names
-    if output is None or output.bridge == far_bridge:  # A VLAN interface's patch port stays on its bridge.
+    # The patch port of a VLAN interface leads back into the same bridge.
+    if output is None or output.bridge == far_bridge:
         return None
     for hooks in load_hooks(TraceHooks).values():
         if hooks.describe_crossing and (stage := hooks.describe_crossing(context, output, far_bridge)):

@@ -1,4 +1,4 @@
-"""Describe the headers of a traced packet in plain words. Pure."""
+"""Describe the headers of a traced packet in plain words."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _ICMP_MESSAGES = {
     ("58", "135"): "a neighbour solicitation",
     ("58", "136"): "a neighbour advertisement",
 }
-"""The names of ICMP types by protocol number and type (RFC 792, RFC 4443, RFC 4861)."""
+"""This table names ICMP messages by protocol number and type (RFC 792, RFC 4443, RFC 4861)."""
 
 
 def describe_packet(packet: Packet) -> str:
@@ -31,8 +31,8 @@ def _describe_headers(packet: Packet) -> str:
         if protocol in _PORT_PROTOCOLS:
             ends = f"from {_with_port(source, first)} to {_with_port(destination, second)}"
             return f"{_PORT_PROTOCOLS[protocol]} {ends}"
-        other = f"{'ICMP' if protocol == '1' else 'ICMPv6'} type {first}"
-        message = _ICMP_MESSAGES.get((protocol, first), other)
+        generic_name = f"{'ICMP' if protocol == '1' else 'ICMPv6'} type {first}"
+        message = _ICMP_MESSAGES.get((protocol, first), generic_name)
         if "nd_target" in fields:
             message += f" for {fields['nd_target']}"
         return f"{message} with source address {source} and destination address {destination}"

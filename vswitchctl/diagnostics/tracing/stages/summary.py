@@ -23,8 +23,8 @@ def stages_of(context: Context, to: str, goal: Destination, arrived: Sequence[st
     `arrived` lists everything that any copy of the packet reaches.
     """
     decision, walk, source = context.decision, context.walk, context.source
-    others = [end for end in arrived if end not in (source.end, source.via)]
-    ends = others if goal.anything or decision.verdict == "elsewhere" else []
+    receivers = [end for end in arrived if end not in (source.end, source.via)]
+    ends = receivers if goal.anything or decision.verdict == "elsewhere" else []
     ends = ends or [end for end in arrived if end in goal.wanted]
     if decision.loss is not None:
         last = decision.loss.step
@@ -110,7 +110,10 @@ def _several_stage(context: Context, to: str, ends: Sequence[str]) -> Stage:
 
 
 def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[Stage | None]:
-    """Yield the stages after the last flow. `end` is empty if the packet returns to its source."""
+    """Yield the stages that describe where the packet arrives after the last flow has handled it.
+
+    `end` names the receiver, and is empty if the packet returns to its source.
+    """
     source, verdict = context.source, context.decision.verdict
     bridge = context.walk.steps[last].bridge if last >= 0 else source.bridge
     if verdict == "answered":
@@ -143,7 +146,7 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
 
 
 def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
-    """Yield the link on which a fault loses the packet, and the fault.
+    """Yield a stage for the link on which the packet is lost, and a stage for the fault.
 
     The stage does not describe the fault, because a tenant may not be allowed to see its details.
     """
