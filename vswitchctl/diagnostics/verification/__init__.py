@@ -1,1 +1,1 @@
-"""The expected reachability matrix, and its proof against the flows and by real packets."""
+"""Compute which endpoints should reach each other, and verify the result with traces and real packets."""

@@ -10,7 +10,7 @@ from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, 
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 
 MAX_NAMES: Final = 5
-"""The maximum number of names in the text of one assumption. The field `entities` contains all of them."""
+"""The text of an assumption lists at most this many names. Its field `entities` lists all names."""
 
 ALWAYS: Final = (
     "The root user of each host is trusted. The verification also assumes that Open vSwitch forwards real "
@@ -24,14 +24,14 @@ EXTERNAL_BRIDGE: Final = (
 
 
 def external_bridges(topology: Topology) -> Iterator[tuple[str, str]]:
-    """Yield the entity of each Linux bridge of another program, and the sentence that warns about it."""
+    """Yield the entity path and a warning for each Linux bridge that belongs to another program."""
     for name, node in topology.nodes.items():
         if type(node) is LinuxBridge and node.external:
             yield f"nodes/{name}", EXTERNAL_BRIDGE.format(name, node.network)
 
 
 def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> Iterator[AssumptionView]:
-    """Yield the assumptions that follow from the file, and from the protections that the hosts report."""
+    """Yield the assumptions that follow from the topology and from the hosts' security checks."""
     yield AssumptionView(kind="trusted-hosts", text=ALWAYS)
     for entity, text in external_bridges(topology):
         yield AssumptionView(kind="external-bridge", entities=(entity,), text=text)

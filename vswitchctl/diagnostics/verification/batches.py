@@ -1,4 +1,4 @@
-"""Run many traces concurrently, with one batch of commands to the switches in each round. Pure."""
+"""Run many traces concurrently, with one batch of commands to the switches in each round."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MAX_CONCURRENT_TRACES = 256
 R = TypeVar("R")
 
 Following = Generator[Command, str, R]
-"""A generator that yields commands, receives the output of each command, and returns a result."""
+"""A trace runs as a generator that yields commands, receives their output, and returns a result."""
 
 
 def trace_in_batches(
@@ -31,16 +31,16 @@ def trace_in_batches(
     has_more = True
     while has_more or active:
         while has_more and len(active) < MAX_CONCURRENT_TRACES:
-            started = next(waiting, None)
-            has_more = started is not None
-            if started is not None:
-                yield from _begin(started, active, refused)
+            trace = next(waiting, None)
+            has_more = trace is not None
+            if trace is not None:
+                yield from _begin(trace, active, refused)
         if not active:
             break
         answers = many([command for _, command in active])
         running, active = active, []
-        for (started, _), answer in zip(running, answers, strict=True):
-            yield from _carry_on(started, answer, active, refused)
+        for (trace, _), answer in zip(running, answers, strict=True):
+            yield from _carry_on(trace, answer, active, refused)
 
 
 def _begin(

@@ -1,4 +1,4 @@
-"""Collect the pairs of endpoints that faults block, grouped by fault. Pure."""
+"""Collect the pairs of endpoints that cannot communicate because of a fault, grouped by fault."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.model.views.verify import BlockedView
 
 
 class BlockedPairs:
-    """The pairs that should be able to communicate but cannot. Faults with one cause form one group."""
+    """The endpoint pairs that should be able to communicate but cannot, grouped by the fault's cause."""
 
     def __init__(self) -> None:
         self._faults: dict[str, HealthView] = {}
@@ -24,9 +24,9 @@ class BlockedPairs:
         self._pairs.setdefault(cause, set()).add((source, destination))
 
     def views(self) -> tuple[BlockedView, ...]:
-        """Return one view for each cause.
+        """Return one view of the blocked endpoint pairs for each root cause.
 
-        If another fault explains a fault, the blocked pairs are listed under the explaining fault.
+        If a fault is the consequence of another fault, its pairs are listed under that other fault.
         """
         groups: dict[str, set[tuple[str, str]]] = {}
         for cause, root in root_causes({cause: [fault] for cause, fault in self._faults.items()}).items():
@@ -37,9 +37,9 @@ class BlockedPairs:
         )
 
     def other_faults(self, faults: Sequence[HealthView]) -> tuple[FaultView, ...]:
-        """Return the faults that lose packets but block none of the pairs, one for each cause."""
-        others: dict[str, HealthView] = {}
+        """Return the faults that cause packet loss but block no recorded pair, one for each cause."""
+        fault_by_cause: dict[str, HealthView] = {}
         for fault in without_consequences(faults):
             if fault.blocks and fault.cause not in self._faults:
-                others.setdefault(fault.cause, fault)
-        return tuple(map(fault_view, others.values()))
+                fault_by_cause.setdefault(fault.cause, fault)
+        return tuple(map(fault_view, fault_by_cause.values()))

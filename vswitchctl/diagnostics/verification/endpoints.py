@@ -1,8 +1,8 @@
-"""Endpoints with their segment of the network, their addresses, and the routing table of their host. Pure.
+"""Determine the network segment, the addresses and the routes of each endpoint.
 
-A host routes as Linux does for a socket bound to an interface (SO_BINDTODEVICE): by its subnets, the routes
-through them, and its gateway. Virtual machines declare no routes; they are taken to have the default route
-that their network's gateway offers.
+An endpoint routes as Linux does for a socket that is bound to an interface (SO_BINDTODEVICE). It uses the
+subnets of the interface, the routes through these subnets, and its gateway. A VM declares no routes, so the
+VM is assumed to have a default route through its network's gateway.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from vswitchctl.topology.queries.routing import default_gateways, routed_subnets
 from vswitchctl.topology.queries.virtual_ips import floating_last
 
 Address = tuple[int, int]
-"""IP version and number."""
+"""An `Address` holds the IP version and the IP address as an integer."""
 
 
 class Subnet(NamedTuple):
@@ -41,22 +41,22 @@ class Subnet(NamedTuple):
 
     @classmethod
     def of(cls, text: str) -> Subnet:
-        """Of '10.1.0.0/24', and of an interface's '10.1.0.11/24'."""
+        """Parse a prefix ('10.1.0.0/24') or an interface address ('10.1.0.11/24') into a subnet."""
         address, _, length = text.partition("/")
         version, number = parsed(address)
-        host = BITS[version] - int(length)
-        return cls(version, number >> host << host, int(length))
+        host_bits = BITS[version] - int(length)
+        return cls(version, number >> host_bits << host_bits, int(length))
 
 
 class HostRoute(NamedTuple):
-    """via: the next hop, None where the destination is on-link."""
+    """A route of an endpoint. `via` is the next hop, or None if the destination is on-link."""
 
     to: Subnet
     via: Address | None
 
 
 class RouterRoute(NamedTuple):
-    """A router's route: to a subnet of one of its networks, or by a next hop in it."""
+    """A route of a router. `via` is the next hop in `network`, or None for a connected subnet."""
 
     to: Subnet
     network: str
@@ -69,16 +69,19 @@ class RoutingTable:
     ways: tuple[RouterRoute, ...]
     gateways: frozenset[Address]
     entered: frozenset[tuple[str, int]]
-    """(network, IP version) in which it has a gateway."""
+    """`entered` contains each pair of a network and an IP version for which the router has a gateway."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlacedEndpoint:
-    """An endpoint. addresses: the first of each IP version, a floating one only where it has no other.
+    """An endpoint with its position in the network, its addresses and its routes.
 
-    all: every address. routes: of its host.
-    switch: '' where no link joins it to one. part: of its network, -1 likewise. entries: (network, part) that
-    its packets to the gateway can be routed into.
+    `addresses` has the first address of each IP version. A virtual IP is used only if the endpoint has no
+    other address. `all` has every address, and `routes` has the routes that the endpoint uses.
+
+    `switch` is the switch of the endpoint, and `part` is the number of the network's connected component that
+    contains the switch. For an endpoint without a link, the two values are '' and -1. `entries` lists the
+    networks and components into which the gateway can route the endpoint's packets.
     """
 
     end: str
@@ -97,7 +100,7 @@ class PlacedEndpoint:
 
 
 class Parts:
-    """The parts of a network: switches that links join."""
+    """The connected components of each network. A component is a set of switches joined by links."""
 
     def __init__(self, topology: Topology, links: Wires) -> None:
         self._topology = topology
@@ -105,7 +108,7 @@ class Parts:
         self._of: dict[str, dict[str, int]] = {}
 
     def of(self, network: str) -> dict[str, int]:
-        """Switch -> number of its part."""
+        """Map each switch of a network to the number of its connected component."""
         import networkx as nx
 
         if network not in self._of:
@@ -119,35 +122,40 @@ class Parts:
 
 
 def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
-    """Every endpoint that does not bypass the switch, in the document's order."""
+    """Return every endpoint that does not bypass the switch, in the order of the topology file."""
     links = wires(topology)
     parts = Parts(topology, links)
-    routers, views = router_of(topology), routing_tables(topology)
+    routers, tables = router_of(topology), routing_tables(topology)
     defaults = {
-        f"{name}:{interface}": list(of)
+        f"{name}:{interface}": list(routes)
         for name, node in topology.nodes.items()
         if isinstance(node, Namespace)
-        for interface, of in _defaults(topology, node).items()
+        for interface, routes in _defaults(topology, node).items()
     }
-    near = _bridges_near(topology, links)
+    routing_bridges = _bridges_near(topology, links)
     endpoints = []
     for end, interface in topology.endpoints().items():
         if interface.bypass:
             continue
         name, network = split_end(end)[0], interface.network
         node = topology.nodes[name]
-        assert isinstance(node, EndpointNode)  # noqa: S101  # endpoints() has no other
+        # `Topology.endpoints` lists only the interfaces of endpoint nodes.
+        assert isinstance(node, EndpointNode)  # noqa: S101
         switch = links.attached.get(network, {}).get(end, "")
-        router = views.get(routers.get(network, ""))
-        entries = _entries(parts, router, near.get(switch, ()), topology, network) if router else frozenset()
-        own = [parsed(text.partition("/")[0]) for text in floating_last(topology, end)]
-        first: dict[int, int] = {}
-        for version, number in own:
-            first.setdefault(version, number)
+        router = tables.get(routers.get(network, ""))
+        entries = (
+            _entries(parts, router, routing_bridges.get(switch, ()), topology, network)
+            if router
+            else frozenset()
+        )
+        addresses = [parsed(text.partition("/")[0]) for text in floating_last(topology, end)]
+        first_by_version: dict[int, int] = {}
+        for version, number in addresses:
+            first_by_version.setdefault(version, number)
         endpoints.append(
             PlacedEndpoint(
                 end, name, network, topology.networks[network].tenant, switch,
-                parts.of(network).get(switch, -1), entries, first, frozenset(own),
+                parts.of(network).get(switch, -1), entries, first_by_version, frozenset(addresses),
                 tuple(_routes(topology, node, interface, defaults.get(end, []), network in routers)),
                 interface.acls, interface.port_security, interface.dhcp_server,
             )
@@ -165,22 +173,22 @@ def _defaults(topology: Topology, node: Namespace) -> dict[str, list[HostRoute]]
 def _routes(
     topology: Topology, node: EndpointNode, interface: Interface, defaults: list[HostRoute], routed: bool
 ) -> Iterator[HostRoute]:
-    near = [Subnet.of(text) for text in interface.ip]
-    yield from (HostRoute(subnet, None) for subnet in dict.fromkeys(near))
+    subnets = [Subnet.of(text) for text in interface.ip]
+    yield from (HostRoute(subnet, None) for subnet in dict.fromkeys(subnets))
     yield from defaults
     if isinstance(node, Vm):
         if routed:
-            yield from _offered(topology, interface, near)
+            yield from _offered(topology, interface, subnets)
         return
     for route in node.routes:
         via = parsed(route.via)
-        by = (
+        candidates = (
             attached
             for attached in node.interfaces.values()
             if any(Subnet.of(text).holds(via) for text in attached.ip)
         )
-        # Of several ways to the next hop the kernel takes the first that was made.
-        if next(by, None) is interface:
+        # If several interfaces lead to the next hop, the kernel uses the interface that was configured first.
+        if next(candidates, None) is interface:
             yield HostRoute(Subnet.of(route.to), via)
 
 
@@ -192,7 +200,7 @@ def _offered(topology: Topology, interface: Interface, near: list[Subnet]) -> It
 
 
 def routing_tables(topology: Topology) -> dict[str, RoutingTable]:
-    """Every router: subnets with a gateway, then its routes."""
+    """Return the routing table of each router, with connected subnets before static routes."""
     tables = {}
     for name, router in topology.routers.items():
         subnets = {network: routed_subnets(topology.networks[network]) for network in router.networks}
@@ -201,10 +209,12 @@ def routing_tables(topology: Topology) -> dict[str, RoutingTable]:
             for network, nets in subnets.items()
             for net in nets
         ]
-        near = list(routes)
+        connected_routes = list(routes)
         for route in router.routes:
             via = parsed(route.via)
-            network = next((near_route.network for near_route in near if near_route.to.holds(via)), None)
+            network = next(
+                (connected.network for connected in connected_routes if connected.to.holds(via)), None
+            )
             if network is not None:
                 routes.append(RouterRoute(Subnet.of(route.to), network, via))
         gateways = {
@@ -216,7 +226,10 @@ def routing_tables(topology: Topology) -> dict[str, RoutingTable]:
 
 
 def _bridges_near(topology: Topology, links: Wires) -> dict[str, tuple[str, ...]]:
-    """Switch -> the Open vSwitch bridges that route its packets: itself, or those beside it."""
+    """Map each switch to the Open vSwitch bridges that route its packets.
+
+    An Open vSwitch bridge routes its own packets. A Linux bridge uses the nearest Open vSwitch bridges.
+    """
     bridges: dict[str, tuple[str, ...]] = {}
     import networkx as nx
 
@@ -227,26 +240,26 @@ def _bridges_near(topology: Topology, links: Wires) -> dict[str, tuple[str, ...]
         if isinstance(topology.nodes[switch], Bridge):
             bridges[switch] = (switch,)
             continue
-        visited, todo, near = {switch}, [switch], set()
+        visited, todo, ovs_bridges = {switch}, [switch], set()
         while todo:
             for neighbour in graph.neighbors(todo.pop()):
                 if isinstance(topology.nodes[neighbour], LinuxBridge) and neighbour not in visited:
                     visited.add(neighbour)
                     todo.append(neighbour)
                 elif isinstance(topology.nodes[neighbour], Bridge):
-                    near.add(neighbour)
-        bridges[switch] = tuple(sorted(near))
+                    ovs_bridges.add(neighbour)
+        bridges[switch] = tuple(sorted(ovs_bridges))
     return bridges
 
 
 def _entries(
     parts: Parts, router: RoutingTable, bridges: tuple[str, ...], topology: Topology, network: str
 ) -> frozenset[tuple[str, int]]:
-    """The parts of the router's networks that packets from these bridges can be routed into."""
+    """Return the networks and connected components into which the given bridges can route packets."""
     networks = topology.routers[router.name].networks
     return frozenset(
-        (network_there, parts.of(network_there)[bridge])
-        for network_there in networks
+        (routed_network, parts.of(routed_network)[bridge])
+        for routed_network in networks
         for bridge in bridges
-        if bridge in parts.of(network_there)
+        if bridge in parts.of(routed_network)
     )

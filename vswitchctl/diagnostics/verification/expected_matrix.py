@@ -1,10 +1,11 @@
-"""Expected reachability matrix: a verdict for each ordered pair of endpoints and kind of traffic. Pure.
+"""Compute the expected verdict for each ordered pair of endpoints and each kind of traffic.
 
-A target is reached if the packet arrives and its reply comes back; so both directions are evaluated: routes
-of the hosts, networks and routers between them, and ACLs at both ends, with the connection state in between.
+A destination is reachable if the packet arrives and the reply comes back, so both directions are evaluated.
+The evaluation covers the routes and the ACLs of both endpoints, the networks and the routers between them,
+and the connection state.
 
-Endpoints that are equal in all of that form a class, and verdicts are computed for pairs of classes: a
-thousand endpoints of twenty policies are four hundred pairs and not a million.
+Endpoints that are equal in all these respects form a class, and verdicts are computed for pairs of classes.
+For example, 1,000 endpoints with 20 policies need 400 pairs instead of a million.
 """
 
 from __future__ import annotations
@@ -33,11 +34,14 @@ from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffi
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
 
 DHCP = {4: (67, 68), 6: (547, 546)}
-"""IP version -> ports of servers and of clients: port security drops rogue DHCP servers' packets."""
+"""This table maps each IP version to the UDP ports of DHCP servers and DHCP clients.
+
+Port security uses these ports to drop the packets of rogue DHCP servers.
+"""
 
 
 class Why(StrEnum):
-    """Reason of a verdict. REACHES: a rule allows it, or nothing is in its way."""
+    """The reason for a verdict. REACHES means that a rule allows the packet or nothing blocks it."""
 
     REACHES = "reaches"
     RULE = "rule"
@@ -53,9 +57,11 @@ class Why(StrEnum):
 
 
 class Verdict(NamedTuple):
-    """entity: the ACL that decided ('acls/web'), or the router without a route. rule: from 1; 0: none.
+    """The expected result for one kind of traffic between two endpoints.
 
-    back: it is the reply that is lost. at_source: it is decided at the source's end.
+    `entity` is the deciding ACL ('acls/web') or the router that has no route. `rule` is the rule number,
+    counted from 1, or 0 if no rule decides. `back` is true if the reply is dropped. `at_source` is true if
+    the decision is made at the source endpoint.
     """
 
     reaches: bool
@@ -68,7 +74,7 @@ class Verdict(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EndpointClass:
-    """Endpoints of equal policy, in the document's order."""
+    """A group of endpoints that have the same policy, in the order of the topology file."""
 
     members: tuple[PlacedEndpoint, ...]
 
@@ -78,7 +84,10 @@ class EndpointClass:
 
 
 class ExpectedMatrix:
-    """The matrix. Verdicts are computed on demand and cached, for each pair of classes."""
+    """The reachability between all endpoints that follows from a topology.
+
+    Verdicts are computed on demand, and are cached for each pair of endpoint classes.
+    """
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
         self.topology = topology
@@ -114,13 +123,13 @@ class ExpectedMatrix:
 
     @cached_property
     def class_of(self) -> Mapping[str, int]:
-        """Endpoint -> its class, from 0."""
+        """Map each endpoint to the index of its group in `classes`."""
         return {
             endpoint.end: number for number, group in enumerate(self.classes) for endpoint in group.members
         }
 
     def _prefixes(self) -> Prefixes:
-        """Prefixes that routes distinguish: subnets, and next hops."""
+        """Return all prefixes that affect routing: the destination subnets and the next-hop addresses."""
         prefixes = Prefixes()
         routes = {route for endpoint in self.endpoints.values() for route in endpoint.routes}
         subnets = {route.to for route in routes}
@@ -138,70 +147,79 @@ class ExpectedMatrix:
         return prefixes
 
     def _key(self, endpoint: PlacedEndpoint, prefixes: Prefixes) -> object:
-        within = frozenset((v, *prefix) for v, number in endpoint.all for prefix in prefixes.find(v, number))
-        firsts = tuple(
+        all_prefixes = frozenset(
+            (v, *prefix) for v, number in endpoint.all for prefix in prefixes.find(v, number)
+        )
+        primary_prefixes = tuple(
             (v, frozenset(prefixes.find(v, number))) for v, number in sorted(endpoint.addresses.items())
         )
         return (
             endpoint.network, endpoint.part, endpoint.entries, endpoint.acls, endpoint.routes,
-            endpoint.checked, endpoint.dhcp_server, within, firsts,
+            endpoint.checked, endpoint.dhcp_server, all_prefixes, primary_prefixes,
             tuple(sorted(self._bits[endpoint.end].items())), self._seen_outside(endpoint),
         )  # fmt: skip
 
     def _seen_outside(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
-        """Its outer network, and the peers that include its address there: 0 where it has none."""
+        """Return the outer NAT network of an endpoint, and the ACL peers that match its NAT address.
+
+        The peers are encoded as a bit mask. The mask is 0 if the endpoint has no NAT address.
+        """
         network, address = self._outside.get(endpoint.end, ("", 0))
         return network, self._rulings.bits(4, address) if address else 0
 
     def leaves(self, source: str, to: str) -> bool:
-        """Whether the target is in the outer network of the source, which has another address there (NAT)."""
+        """Check whether the destination is in the outer network that the source reaches through NAT."""
         return self._outside.get(source, ("", 0))[0] == self.endpoints[to].network
 
-    # -- verdicts ----------------------------------------------------------------------------------------
-
     def verdicts(self, source: str, to: str) -> tuple[Verdict, ...]:
-        """One for every kind of `traffic`, in its order. Raises KeyError for an unknown endpoint."""
+        """Return the verdicts for a pair of endpoints, one for each entry of `self.traffic`.
+
+        Raise KeyError for an unknown endpoint.
+        """
         a, b = self.class_of[source], self.class_of[to]
         if (a, b) not in self._verdicts:
             self._verdicts[a, b] = self._pair(self.endpoints[source], self.endpoints[to])
         return self._verdicts[a, b]
 
     def of_classes(self, source: int, to: int) -> tuple[Verdict, ...] | None:
-        """None where they have no two different hosts."""
+        """Return the verdicts between two endpoint classes, or None if all members are on one node."""
         pair = next(self.pairs_of(source, to), None)
         return None if pair is None else self.verdicts(*pair)
 
     def pairs_of(self, source: int, to: int) -> Iterator[tuple[str, str]]:
-        """Ordered pairs of endpoints of two classes; what one host sends to itself no switch sees."""
+        """Yield the ordered pairs of endpoints from two endpoint classes.
+
+        Pairs within one node are skipped, because their traffic never reaches a switch.
+        """
         for a in self.classes[source].members:
             for b in self.classes[to].members:
                 if a.node != b.node:
                     yield a.end, b.end
 
     def count(self, source: int, to: int) -> int:
-        """Number of these pairs."""
+        """Count the ordered endpoint pairs between two classes, except for pairs within one node."""
         nodes: dict[str, int] = {}
         for endpoint in self.classes[source].members:
             nodes[endpoint.node] = nodes.get(endpoint.node, 0) + 1
-        own = sum(nodes.get(endpoint.node, 0) for endpoint in self.classes[to].members)
-        return len(self.classes[source].members) * len(self.classes[to].members) - own
+        same_node_pairs = sum(nodes.get(endpoint.node, 0) for endpoint in self.classes[to].members)
+        return len(self.classes[source].members) * len(self.classes[to].members) - same_node_pairs
 
     def pairs(self) -> Iterator[tuple[str, str]]:
-        """Every ordered pair of endpoints of different hosts."""
+        """Yield every ordered pair of endpoints that belong to different nodes."""
         for a in self.endpoints.values():
             for b in self.endpoints.values():
                 if a.node != b.node:
                     yield a.end, b.end
 
     def by_gateway(self, source: str, to: str, version: int) -> bool:
-        """Whether the source's next hop is the gateway of a router, and not the target itself."""
+        """Check whether the source sends packets for the destination to a router's gateway address."""
         a, b = self.endpoints[source], self.endpoints[to]
         hop = _next_hop(a, (version, b.addresses[version]))
         router = self._router_of.get(a.network)
         return router is not None and hop in router.gateways and self.has_gateway(a.network, version)
 
     def has_gateway(self, network: str, version: int) -> bool:
-        """Whether a router takes packets of this IP version from the network."""
+        """Check whether a router accepts packets of this IP version from the network."""
         router = self._router_of.get(network)
         return router is not None and (network, version) in router.entered
 
@@ -210,7 +228,7 @@ class ExpectedMatrix:
         return tuple(paths[traffic.version] or self._by_policy(a, b, traffic) for traffic in self.traffic)
 
     def _ways(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
-        """Why there is no route, for packets or for their replies."""
+        """Return a negative verdict if the packet or its reply has no path, or else None."""
         if not version:
             return self._frames(a, b)
         if version not in a.addresses or version not in b.addresses:
@@ -224,7 +242,10 @@ class ExpectedMatrix:
         return None if reverse is None else reverse._replace(back=True, at_source=not reverse.at_source)
 
     def _out(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
-        """Likewise, to an outer network: replies come to the address that the source has there."""
+        """Return a negative verdict if `a` has no route through NAT to `b`, or else None.
+
+        The return path needs no check, because `b` replies to the NAT address in its own network.
+        """
         router = self._router_of[a.network]
         hop = _next_hop(a, (4, b.addresses[4]))
         if hop is None:
@@ -233,8 +254,8 @@ class ExpectedMatrix:
             return Verdict(False, Why.NEXT_HOP, at_source=True)
         routes = self.topology.routers[router.name].routes
         prefixes = (*self._outer_subnets[router.name], *(Subnet.of(route.to) for route in routes))
-        leads = any(prefix.holds((4, b.addresses[4])) for prefix in prefixes)
-        return None if leads else Verdict(False, Why.ROUTER, f"routers/{router.name}")
+        has_route = any(prefix.holds((4, b.addresses[4])) for prefix in prefixes)
+        return None if has_route else Verdict(False, Why.ROUTER, f"routers/{router.name}")
 
     def _frames(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
         if a.network != b.network:
@@ -245,11 +266,11 @@ class ExpectedMatrix:
         return Verdict(False, Why.NETWORK if a.tenant == b.tenant else Why.TENANT)
 
     def _way(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
-        """Likewise, in one direction: by the host's next hop, and where that leads."""
+        """Return a negative verdict if there is no path in the direction from `a` to `b`, or else None."""
         address = version, b.addresses[version]
         router = self._router_of.get(a.network)
-        joined = router is not None and router is self._router_of.get(b.network)
-        if a.network != b.network and not joined:
+        same_router = router is not None and router is self._router_of.get(b.network)
+        if a.network != b.network and not same_router:
             return self._apart(a, b)
         hop = _next_hop(a, address)
         if hop is None:
@@ -265,49 +286,57 @@ class ExpectedMatrix:
     def _routed(
         self, router: RoutingTable, a: PlacedEndpoint, b: PlacedEndpoint, address: tuple[int, int]
     ) -> Verdict | None:
-        fitting = [route for route in router.ways if route.to.holds(address)]
-        nowhere = Verdict(False, Why.ROUTER, f"routers/{router.name}")
-        if not fitting or a.part < 0:
-            return nowhere if a.part >= 0 else Verdict(False, Why.CUT)
-        best = max(fitting, key=lambda route: route.to.length)
+        matching_routes = [route for route in router.ways if route.to.holds(address)]
+        no_route = Verdict(False, Why.ROUTER, f"routers/{router.name}")
+        if not matching_routes or a.part < 0:
+            return no_route if a.part >= 0 else Verdict(False, Why.CUT)
+        best = max(matching_routes, key=lambda route: route.to.length)
         hop = address if best.via is None else best.via
         if best.network != b.network or hop not in b.all:
-            return nowhere
+            return no_route
         return None if (b.network, b.part) in a.entries else Verdict(False, Why.CUT)
 
     def _by_policy(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict:
-        """ACLs of both ends, for the packet and for its answer; the last rule that allowed it is named."""
-        if lie := _only_from_servers(a, b, traffic):
-            return lie
+        """Evaluate the ACLs of both endpoints for the packet and for its reply.
+
+        A positive verdict names the last rule that allowed the packet.
+        """
+        if dhcp_verdict := _only_from_servers(a, b, traffic):
+            return dhcp_verdict
         rulings, version = self._rulings, traffic.version
-        of_a, of_b = self._bits[a.end].get(version, 0), self._bits[b.end].get(version, 0)
+        source_bits, target_bits = self._bits[a.end].get(version, 0), self._bits[b.end].get(version, 0)
         if version == 4 and self.leaves(a.end, b.end):
-            of_a = self._seen_outside(a)[1]
-        leaves = rulings.opens(a.acls, traffic, inward=False, peer=of_b)
-        if not leaves.passes:
-            return _denied(leaves, at_source=True)
-        enters = rulings.opens(b.acls, traffic, inward=True, peer=of_a)
-        if not enters.passes:
-            return _denied(enters)
-        last = enters if enters.rule else leaves
+            source_bits = self._seen_outside(a)[1]
+        outbound = rulings.opens(a.acls, traffic, inward=False, peer=target_bits)
+        if not outbound.passes:
+            return _denied(outbound, at_source=True)
+        inbound = rulings.opens(b.acls, traffic, inward=True, peer=source_bits)
+        if not inbound.passes:
+            return _denied(inbound)
+        last = inbound if inbound.rule else outbound
         allowed = Verdict(True, Why.REACHES, f"acls/{last.acl}" if last.rule else "", last.rule)
         if not version:
             return allowed
-        answered = rulings.answers(b.acls, traffic, inward=False, peer=of_a, tracked=enters.tracked)
-        if not answered.passes:
-            return _denied(answered, is_reply=True)
-        replies_received = rulings.answers(a.acls, traffic, inward=True, peer=of_b, tracked=leaves.tracked)
-        return (
-            allowed if replies_received.passes else _denied(replies_received, is_reply=True, at_source=True)
+        reply_outbound = rulings.answers(
+            b.acls, traffic, inward=False, peer=source_bits, tracked=inbound.tracked
         )
+        if not reply_outbound.passes:
+            return _denied(reply_outbound, is_reply=True)
+        reply_inbound = rulings.answers(
+            a.acls, traffic, inward=True, peer=target_bits, tracked=outbound.tracked
+        )
+        return allowed if reply_inbound.passes else _denied(reply_inbound, is_reply=True, at_source=True)
 
 
 def _next_hop(a: PlacedEndpoint, address: Address) -> Address | None:
-    """The host's next hop to an address: itself, or that of the route with the longest prefix."""
-    fitting = [route for route in a.routes if route.to.holds(address)]
-    if not fitting:
+    """Return an endpoint's next hop for an address by longest prefix match, or None without a route.
+
+    An on-link address is its own next hop.
+    """
+    matching_routes = [route for route in a.routes if route.to.holds(address)]
+    if not matching_routes:
         return None
-    best = max(fitting, key=lambda route: (route.to.length, route.via is None))
+    best = max(matching_routes, key=lambda route: (route.to.length, route.via is None))
     return best.via or address
 
 
@@ -318,7 +347,7 @@ def _denied(ruling: Ruling, *, is_reply: bool = False, at_source: bool = False) 
 
 
 def _only_from_servers(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict | None:
-    """For packets that only DHCP servers may send, in either direction."""
+    """Return a negative verdict if port security drops the packet or its reply as rogue DHCP traffic."""
     if traffic.protocol != UDP or not traffic.version:
         return None
     server, client = DHCP[traffic.version]
@@ -330,7 +359,7 @@ def _only_from_servers(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -
 
 
 def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
-    """The part of the file that decided: 'acls/web', 'interfaces/web:eth0', 'networks/red-web'."""
+    """Return the topology entity that caused a verdict, such as 'acls/web' or 'networks/red-web'."""
     if verdict.entity:
         return verdict.entity
     end = source if verdict.at_source else to
@@ -340,7 +369,7 @@ def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint
 
 
 def in_words(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
-    """Why, in a few words: 'rule 3 of ACL web denies the packet'."""
+    """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
     packet = "the reply" if verdict.back else "the packet"
     end = source if verdict.at_source else to
     name = verdict.entity.partition("/")[2]
@@ -376,8 +405,8 @@ def ends_of(implied: ExpectedMatrix, text: str | None) -> list[str]:
     if text is None:
         return list(ends)
     if parse_reference(text) is not None:
-        if joined := [end for end in named_ends(implied.topology, text) if end in ends]:
-            return joined
+        if vm_endpoints := [end for end in named_ends(implied.topology, text) if end in ends]:
+            return vm_endpoints
         raise NotFound(
             f"'{text}' matches no VM in topology '{implied.topology.name}'",
             "to list the VMs, run: vswitchctl vm list",

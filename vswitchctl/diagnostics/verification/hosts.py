@@ -1,4 +1,4 @@
-"""Run traces of a verification in batches: on this host's switch, and on others' by their daemons."""
+"""Run the traces of a verification in batches, on the local switch and through other hosts' daemons."""
 
 from __future__ import annotations
 
@@ -22,31 +22,37 @@ from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchComm
 
 
 def answers_of(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
-    """The output or error of commands that another host's trace needs here. Raises Unreachable."""
-    answers = commands.many([(one.command, *one.arguments) for one in asked.commands])
+    """Run trace commands on behalf of another host, and return the output or the error of each command.
+
+    Raise Unreachable if the local ovs-vswitchd does not reply.
+    """
+    answers = commands.many([(command.command, *command.arguments) for command in asked.commands])
     return SwitchAnswers(
         answers=tuple(
-            SwitchAnswer(refused=one.message) if isinstance(one, UserError) else SwitchAnswer(text=one)
-            for one in answers
+            SwitchAnswer(refused=answer.message)
+            if isinstance(answer, UserError)
+            else SwitchAnswer(text=answer)
+            for answer in answers
         )
     )
 
 
 class HostUnavailable(UserError):
-    """The path leads to another machine, which cannot be asked. `fault` is set if that host is down."""
+    """A packet's path leads to a host that cannot be queried. `fault` is set if that host is down."""
 
     fault: HealthView | None = None
 
 
 class Switches:
-    """Of one verification, in one thread. names: of what can be asked, on all hosts of the topology.
+    """The switches that one verification queries. The object is not thread-safe.
 
-    Hosts are asked in parallel: many take no longer than the slowest of them. A machine that fails once is
-    not asked again, or each packet would wait for it.
+    `names` covers the bridges of all available hosts of the topology. The hosts are queried in parallel, so a
+    batch takes only as long as the slowest host. A host that has failed once is not queried again, because
+    every packet would otherwise wait for that host.
     """
 
     def __init__(self, hosts: Hosts, stored: Stored, commands: Unixctl) -> None:
-        """Asks each host of the topology what it has."""
+        """Load the bridges and the ports of each host of the topology."""
         self._hosts = hosts
         self._commands = commands
         self._places = {node: place or stored.home for node, place in placement(stored.topology).items()}
@@ -55,8 +61,8 @@ class Switches:
         with ThreadPoolExecutor(AT_ONCE) as threads:
             list(threads.map(partial(self._meet, stored), nodes, nodes.values()))
         names = hosts.names
-        away = {node for node, place in self._places.items() if place in self._silent}
-        bridges = {name: spec for name, spec in names.bridges.items() if name not in away}
+        unavailable_nodes = {node for node, place in self._places.items() if place in self._silent}
+        bridges = {name: spec for name, spec in names.bridges.items() if name not in unavailable_nodes}
         self.names = replace(names, bridges=bridges)
 
     @property
@@ -75,23 +81,26 @@ class Switches:
             self._fail(host, error)
 
     def cross(self, node: str) -> HostNames:
-        """The names, where the machine that this node is on can be asked. Raises Beyond."""
+        """Return the name lookup tables. Raise HostUnavailable if the node's host cannot be queried."""
         silent = self._silent.get(self._places.get(node, ""))
         if silent is not None:
             raise silent
         return self.names
 
     def many(self, commands: Sequence[Command]) -> list[str | UserError]:
-        """Output or error of each command; one call for each host. Raises Unreachable for this one."""
+        """Run commands with one request per host, and return the output or the error of each command.
+
+        Raise Unreachable if the local switch does not reply.
+        """
         numbers = defaultdict[str, list[int]](list)
         for number, (_, bridge, *_) in enumerate(commands):
             numbers[self._hosts.host_of(bridge)].append(number)
         with ThreadPoolExecutor(AT_ONCE) as threads:
-            batches = [[commands[number] for number in its] for its in numbers.values()]
+            batches = [[commands[number] for number in indexes] for indexes in numbers.values()]
             replies = list(threads.map(self._ask, numbers, batches))
         answers: dict[int, str | UserError] = {}
-        for its, texts in zip(numbers.values(), replies, strict=True):
-            answers.update(zip(its, texts, strict=True))
+        for indexes, texts in zip(numbers.values(), replies, strict=True):
+            answers.update(zip(indexes, texts, strict=True))
         return [answers[number] for number in range(len(commands))]
 
     def _ask(self, host: str, commands: Sequence[Command]) -> list[str | UserError]:

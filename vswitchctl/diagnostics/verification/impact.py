@@ -1,4 +1,4 @@
-"""Impact of an apply on traffic and on the switch, from two reachability matrices and the plan. Pure."""
+"""Compute how applying a topology would change the reachability of endpoints and the flow counts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,11 @@ from vswitchctl.topology.queries.traffic_classes import Traffic, kinds_of_traffi
 
 
 class Reason(NamedTuple):
-    """Why pairs change. traffic: numbers. stays: both ends are there before and after."""
+    """The reason why pairs of endpoints gain or lose connectivity.
+
+    `traffic` contains indexes into `Impact.traffic`. `stays` is true if both endpoints exist before and after
+    the change.
+    """
 
     gained: bool
     traffic: tuple[int, ...]
@@ -30,7 +34,10 @@ class Reason(NamedTuple):
 
 
 class Line(NamedTuple):
-    """Pairs that are gained or lost for one reason, and the first of them."""
+    """A line of the impact report, for the endpoint pairs whose connectivity changes for one reason.
+
+    `pairs` is the number of pairs. `source` and `to` name the first pair.
+    """
 
     reason: Reason
     pairs: int
@@ -39,7 +46,10 @@ class Line(NamedTuple):
 
 
 class JointClass(NamedTuple):
-    """Endpoints that are of one class before and of one class after; None where they are not there."""
+    """The policy classes of an endpoint before and after a change.
+
+    A value is None if the endpoint does not exist in that version of the topology.
+    """
 
     old: int | None
     new: int | None
@@ -47,7 +57,11 @@ class JointClass(NamedTuple):
 
 @dataclass(frozen=True)
 class Impact:
-    """traffic: the kinds that the rules of both topologies tell apart. lines: the most pairs first."""
+    """The differences in reachability between two topologies.
+
+    `traffic` lists the kinds of traffic that the rules of the topologies distinguish. `lines` lists losses
+    before gains, and within each group the lines with the most endpoint pairs come first.
+    """
 
     traffic: tuple[Traffic, ...]
     old: ExpectedMatrix
@@ -55,14 +69,17 @@ class Impact:
     lines: tuple[Line, ...]
 
     def count(self, *, gained: bool) -> int:
-        """Pairs, once for each kind of traffic."""
+        """Count the endpoint pairs that gain or lose connectivity, once for each kind of traffic."""
         return sum(
             line.pairs * len(line.reason.traffic) for line in self.lines if line.reason.gained is gained
         )
 
     @property
     def ending(self) -> int:
-        """Pairs of endpoints that stay, once for each kind: their open connections end."""
+        """Count the endpoint pairs that still exist after the change but lose their open connections.
+
+        A pair counts once for each kind of traffic.
+        """
         return sum(
             line.pairs * len(line.reason.traffic)
             for line in self.lines
@@ -71,14 +88,14 @@ class Impact:
 
 
 def impact(old: Topology, new: Topology) -> Impact:
-    """The change from one topology to another; one without nodes stands for none."""
+    """Compare the reachability in two topologies. An empty topology stands for a missing topology."""
     traffic = kinds_of_traffic(old, new)
-    old_matrix, after = ExpectedMatrix(old, traffic), ExpectedMatrix(new, traffic)
-    joint = joint_classes(old_matrix, after)
+    old_matrix, new_matrix = ExpectedMatrix(old, traffic), ExpectedMatrix(new, traffic)
+    joint = joint_classes(old_matrix, new_matrix)
     by_reason: dict[Reason, Line] = {}
     for a, sources in joint.items():
         for b, targets in joint.items():
-            for line in _lines(old_matrix, after, (a, sources), (b, targets)):
+            for line in _lines(old_matrix, new_matrix, (a, sources), (b, targets)):
                 line_of_reason = by_reason.get(line.reason)
                 by_reason[line.reason] = (
                     line
@@ -88,7 +105,7 @@ def impact(old: Topology, new: Topology) -> Impact:
     lines = sorted(
         by_reason.values(), key=lambda line: (line.reason.gained, -line.pairs, line.source, line.to)
     )
-    return Impact(traffic, old_matrix, after, tuple(lines))
+    return Impact(traffic, old_matrix, new_matrix, tuple(lines))
 
 
 def joint_classes(old: ExpectedMatrix, new: ExpectedMatrix) -> dict[JointClass, list[PlacedEndpoint]]:
@@ -111,19 +128,25 @@ def _lines(
         return
     source, to = next((x, y) for x in a[1] for y in b[1] if x.node != y.node)
     old_verdicts = _verdicts(old, a[0].old, b[0].old, source, to)
-    after = _verdicts(new, a[0].new, b[0].new, source, to)
-    stays = old_verdicts is not None and after is not None
+    new_verdicts = _verdicts(new, a[0].new, b[0].new, source, to)
+    stays = old_verdicts is not None and new_verdicts is not None
     changed: dict[tuple[bool, Verdict | None, Verdict | None], list[int]] = {}
     for number in range(len(old.traffic)):
         old_verdict = None if old_verdicts is None else old_verdicts[number]
-        will = None if after is None else after[number]
-        reached, reaches = old_verdict is not None and old_verdict.reaches, will is not None and will.reaches
+        new_verdict = None if new_verdicts is None else new_verdicts[number]
+        reached, reaches = (
+            old_verdict is not None and old_verdict.reaches,
+            new_verdict is not None and new_verdict.reaches,
+        )
         if reached != reaches:
-            changed.setdefault((reaches, old_verdict, will), []).append(number)
-    for (gained, old_verdict, will), numbers in changed.items():
+            changed.setdefault((reaches, old_verdict, new_verdict), []).append(number)
+    for (gained, old_verdict, new_verdict), numbers in changed.items():
         networks = source.network, to.network
         yield Line(
-            Reason(gained, tuple(numbers), networks, old_verdict, will, stays), pairs, source.end, to.end
+            Reason(gained, tuple(numbers), networks, old_verdict, new_verdict, stays),
+            pairs,
+            source.end,
+            to.end,
         )
 
 
@@ -134,10 +157,10 @@ def _verdicts(
 
 
 def count_pairs(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
-    """Ordered pairs of different hosts."""
+    """Count the ordered pairs of a source and a target that belong to different nodes."""
     sources_by_node, targets_by_node = _by_node(sources), _by_node(targets)
-    own = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())
-    return sum(sources_by_node.values()) * sum(targets_by_node.values()) - own
+    same_node_pairs = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())
+    return sum(sources_by_node.values()) * sum(targets_by_node.values()) - same_node_pairs
 
 
 def _by_node(endpoints: Iterable[PlacedEndpoint]) -> Mapping[str, int]:
@@ -153,13 +176,16 @@ PLUGS = ("port", "veth", "tap")
 
 
 def with_impact(intent: Intent, new: Stored, view: PlanView, desired: DesiredState) -> PlanView:
-    """A machine's plan, with its impact there."""
+    """Return a copy of a host's plan with the `impact` field filled in."""
     old = intent.get(new.topology.name)
     return view.model_copy(update={"impact": impact_view(old, new, view, desired)})
 
 
 def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: DesiredState) -> ImpactView:
-    """view, desired: of the plan, without its impact."""
+    """Build the impact report for a plan.
+
+    `view` is the plan without the report, and `desired` is the state that the plan would create.
+    """
     old_topology = old.topology if old is not None else Topology(name=new.topology.name)
     changes = impact(old_topology, new.topology)
     lines = tuple(_line(changes, line, old or new, new) for line in changes.lines[:MAX_LINES])
@@ -181,8 +207,8 @@ def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: Desire
 
 
 def _line(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
-    reason, new_words = _words(changes.new, new, line, line.reason.after)
-    old_words, was_at = _words(changes.old, old, line, line.reason.before)
+    reason, new_location = _words(changes.new, new, line, line.reason.after)
+    old_reason, old_location = _words(changes.old, old, line, line.reason.before)
     return ImpactLine(
         gained=line.reason.gained,
         traffic=tuple(changes.traffic[number].text for number in line.reason.traffic),
@@ -191,9 +217,9 @@ def _line(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
         to=line.to,
         networks=line.reason.networks,
         reason=reason,
-        line=new_words,
-        before=old_words,
-        before_line=was_at,
+        line=new_location,
+        before=old_reason,
+        before_line=old_location,
         ends_connections=line.reason.stays and not line.reason.gained,
     )
 
@@ -208,7 +234,7 @@ def _words(
 
 
 def _flows(view: PlanView, desired: DesiredState) -> Iterator[FlowBudget]:
-    """Our flows by bridge. before: as they are now."""
+    """Yield the number of managed flows on each bridge, before and after the plan is applied."""
     counts = {count.bridge: count for count in view.flows}
     for bridge in sorted(desired.flows.keys() | counts.keys()):
         after, count = len(desired.flows.get(bridge, {})), counts.get(bridge)

@@ -22,7 +22,10 @@ TenantPair = tuple[str, str]
 
 @dataclass
 class Isolation:
-    """Every traced packet counts, whatever it was traced for."""
+    """A collector of evidence for tenant isolation.
+
+    Every traced packet counts as evidence, even if it was traced for another check.
+    """
 
     stored: Stored
     implied: ExpectedMatrix
@@ -34,17 +37,23 @@ class Isolation:
     _asked: list[TenantPair] = field(default_factory=list)
 
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
-        """Choose the pairs of tenants: of these endpoints; all where these are all."""
+        """Choose the pairs of tenants to report, from the tenants of the sources and the targets.
+
+        If all endpoints are selected, all pairs of tenants are reported.
+        """
         is_complete = len(sources) == len(targets) == len(self.implied.endpoints)
-        of = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
+        tenants = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
         self._asked = [
             (a, b)
             for a, b in permutations(self.stored.topology.tenants, 2)
-            if is_complete or (a in of[0] and b in of[1])
+            if is_complete or (a in tenants[0] and b in tenants[1])
         ]
 
     def note(self, source: str, to: str | None, packet: Packet, walk: Walk) -> None:
-        """Count a packet and its path. to: the endpoint that it was for."""
+        """Count a traced packet, and record a counterexample if the packet breaks tenant isolation.
+
+        `to` is the endpoint to which the packet was addressed.
+        """
         sender = self.implied.endpoints[source]
         self._followed[sender.tenant] = self._followed.get(sender.tenant, 0) + 1
         if to is not None and self.implied.endpoints[to].tenant != sender.tenant:
@@ -59,12 +68,12 @@ class Isolation:
                 self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
 
     def lose(self, source: str) -> None:
-        """Count a packet that goes to a machine which cannot be asked."""
+        """Count a packet whose trace is incomplete because a host on its path cannot be queried."""
         tenant = self.implied.endpoints[source].tenant
         self._lost[tenant] = self._lost.get(tenant, 0) + 1
 
     def _network(self, end: str) -> str | None:
-        """Of an endpoint or a Linux bridge; None for an uplink, which leads out."""
+        """Return the network of an endpoint or a Linux bridge, or None for any other node."""
         if end in self.implied.endpoints:
             return self.implied.endpoints[end].network
         node = self.stored.topology.nodes.get(end)
@@ -78,14 +87,14 @@ class Isolation:
 
     def _counterexample(self, source: str, reached: str, packet: Packet, walk: Walk) -> CounterexampleView:
         path = [walk.steps[number] for number in walk.way_to(walk.reached[reached])]
-        strange = next(
+        foreign = next(
             (step for step in path if step.priority is not None and self.judge.owner(step) is None), None
         )
-        if strange is None:
+        if foreign is None:
             sentence = f"a packet from {source} reaches {reached}"
         else:
             sentence = (
-                f"a packet from {source} reaches {reached}, through a flow on bridge {strange.bridge} that "
+                f"a packet from {source} reaches {reached}, through a flow on bridge {foreign.bridge} that "
                 "vswitchctl did not install"
             )
         return CounterexampleView(
@@ -97,7 +106,10 @@ class Isolation:
         )
 
     def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
-        """Return the result for each pair of tenants. `exposed` is the number of missing protections."""
+        """Return the isolation result for each pair of tenants.
+
+        `exposed` counts the gaps through which packets can bypass the flows, such as missing host filters.
+        """
         return tuple(self._view(*pair, exposed) for pair in self._asked)
 
     def _view(self, tenant: str, other_tenant: str, exposed: int) -> IsolationView:
@@ -107,19 +119,19 @@ class Isolation:
             for name, router in self.stored.topology.routers.items()
             if {tenant, other_tenant} <= {networks[network].tenant for network in networks_of(router)}
         ]
-        false = self._false.get((tenant, other_tenant))
-        sends = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
+        counterexample = self._false.get((tenant, other_tenant))
+        has_endpoints = any(endpoint.tenant == tenant for endpoint in self.implied.endpoints.values())
         followed, unfollowed = self._followed.get(tenant, 0), self._lost.get(tenant, 0)
         return IsolationView(
             tenant=tenant,
             other=other_tenant,
             status=(
                 "false"
-                if false
+                if counterexample
                 else "declared"
                 if routers
                 else "holds"
-                if (followed or not sends) and not unfollowed and not exposed
+                if (followed or not has_endpoints) and not unfollowed and not exposed
                 else "unproven"
             ),
             routers=tuple(routers),
@@ -127,6 +139,6 @@ class Isolation:
             traces=followed,
             pairs=len(self._tried.get((tenant, other_tenant), ())),
             lost=unfollowed,
-            counterexample=false,
+            counterexample=counterexample,
             exposed=exposed,
         )

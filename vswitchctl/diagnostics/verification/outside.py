@@ -1,4 +1,4 @@
-"""Ways between endpoints and an outer network, by address translation (NAT), and their changes. Pure."""
+"""List the NAT paths between endpoints and outer networks, and find the paths that an apply changes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ Views = tuple[OutsideView, ...]
 
 
 class OutsideWay(NamedTuple):
-    """A way out of an endpoint, or one in to it.
+    """An inbound or outbound NAT path of an endpoint.
 
-    addresses: that it has outside, or is reached by. peer: the next hop there. traffic: a packet that its
-    ACLs allow. service: 'tcp 8080' of a port forward, else ''.
+    `addresses` is the range of the endpoint's outside addresses. `peer` is the next hop in the outer network.
+    `traffic` is a kind of traffic that the endpoint's ACLs allow. `service` is a text such as 'tcp 8080' for
+    a port forward, and is otherwise empty.
     """
 
     incoming: bool
@@ -48,11 +49,11 @@ _KINDS = (
         for port in (443, 53)
     ),
 )
-"""What is tried of an endpoint with ACLs, until they allow something."""
+"""These kinds of traffic are tried in order, to find a test packet that an endpoint's ACLs allow."""
 
 
 def outside_ways(topology: Topology) -> Iterator[OutsideWay]:
-    """Every way that the file gives to endpoints, and their ACLs leave open for some packets."""
+    """Yield each declared NAT path on which the endpoint's ACLs allow at least one test packet."""
     rulings = Rulings(topology)
     for name, router in topology.routers.items():
         network = topology.networks.get(router.outside or "")
@@ -62,7 +63,7 @@ def outside_ways(topology: Topology) -> Iterator[OutsideWay]:
 
 
 class _Ways:
-    """The ways of one router. via: its next hop outside."""
+    """The NAT paths of one router. `via` is the router's next hop in the outer network."""
 
     def __init__(self, topology: Topology, rulings: Rulings, name: str, via: str) -> None:
         self._topology, self._rulings, self._name, self._via = topology, rulings, name, via
@@ -83,18 +84,18 @@ class _Ways:
     def _forwarded(
         self, router: Router, forward: Forward, at: Range, number: int, text: str
     ) -> Iterator[OutsideWay]:
-        found = target(self._topology, router, text)
+        forward_target = target(self._topology, router, text)
         protocol = NUMBERS[forward.protocol]
-        if found is not None:
-            port = found.port or forward.ports[0]
+        if forward_target is not None:
+            port = forward_target.port or forward.ports[0]
             inner = Traffic(forward.protocol, 4, protocol, port, ((port, port),))
-            if self._allowed(found.end, (inner,), inward=True):
+            if self._allowed(forward_target.end, (inner,), inward=True):
                 outer = Traffic(forward.protocol, 4, protocol, forward.ports[0])
                 service, rule = f"{forward.protocol} {forward.port}", FORWARD_RULE + number
-                yield OutsideWay(True, found.end, at, self._name, self._via, outer, service, rule)
+                yield OutsideWay(True, forward_target.end, at, self._name, self._via, outer, service, rule)
 
     def _allowed(self, end: str, kinds: tuple[Traffic, ...], *, inward: bool) -> Traffic | None:
-        """The first kind of packets that the endpoint's ACLs let pass."""
+        """Return the first kind of traffic that the endpoint's ACLs allow, or None."""
         interface = self._topology.interface(end)
         acls = () if interface is None else interface.acls
         return next(
@@ -103,12 +104,12 @@ class _Ways:
 
 
 def _sources(topology: Topology, router: Router) -> Iterator[tuple[str, Range, int]]:
-    """(endpoint, the address that it has outside, rule) of all with one."""
+    """Yield each endpoint that a router translates, with its outside addresses and its NAT rule number."""
     floating = {}
     for number, address in enumerate(router.floating, 1):
-        found = floating_target(topology, router, address)
-        if found is not None:
-            floating[found.end] = pool_range(address), FLOATING_RULE + number
+        nat_target = floating_target(topology, router, address)
+        if nat_target is not None:
+            floating[nat_target.end] = pool_range(address), FLOATING_RULE + number
     for end, interface in topology.endpoints().items():
         if end in floating:
             yield end, *floating[end]
@@ -117,7 +118,7 @@ def _sources(topology: Topology, router: Router) -> Iterator[tuple[str, Range, i
 
 
 def known_outside(topology: Topology) -> dict[str, tuple[str, int]]:
-    """Endpoint -> its outer network, and the address that it has there."""
+    """Map each endpoint behind NAT to its outer network and its address in that network."""
     return {
         end: (router.outside, addresses.paired_address(inner_address(topology, end) or 0))
         for router in topology.routers.values()
@@ -132,7 +133,7 @@ def _routed(topology: Topology, interface: Interface) -> bool:
 
 
 def outside_view(stored: Stored, way: OutsideWay) -> OutsideView:
-    """A way as the API shows it."""
+    """Convert a NAT path to its API view."""
     return OutsideView(
         incoming=way.incoming,
         endpoint=way.end,
@@ -143,7 +144,7 @@ def outside_view(stored: Stored, way: OutsideWay) -> OutsideView:
 
 
 def outside_changes(old: Stored | None, new: Stored) -> tuple[Views, Views]:
-    """(gained, lost) by an apply."""
+    """Return the NAT paths that an apply adds, and the NAT paths that it removes."""
     before, after = {} if old is None else _views(old), _views(new)
     gained = tuple(view for key, view in after.items() if key not in before)
     return gained, tuple(view for key, view in before.items() if key not in after)

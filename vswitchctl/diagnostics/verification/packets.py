@@ -1,4 +1,4 @@
-"""Test packets for a reachability matrix: as hosts would send them, and as an attacker would. Pure."""
+"""Build the test packets of a verification, both normal packets and packets that an attacker might send."""
 
 from __future__ import annotations
 
@@ -26,20 +26,23 @@ from vswitchctl.topology.queries.traffic_classes import (
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 UNDECLARED_MAC = "0a:00:00:00:00:01"
-"""A MAC that no interface has: locally administered."""
+"""No interface has this locally administered MAC address."""
 
 FIRST_DYNAMIC_PORT = 49152
-"""RFC 6335 section 6."""
+"""The range of dynamic ports begins at this port (RFC 6335 section 6)."""
 
 WORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 APART = frozenset({Why.TENANT, Why.NETWORK})
-"""Between these nothing may pass, however it is sent."""
+"""A verdict with one of these reasons means that no packet may pass, even a crafted packet."""
 
 
 @dataclass(frozen=True)
 class SentPacket(Packet):
-    """A packet of any protocol: conntrack tracks those without ports by their addresses."""
+    """A test packet of any protocol.
+
+    `other` is the number of an IP protocol without ports. Conntrack tracks such a protocol by addresses only.
+    """
 
     other: str = ""
 
@@ -56,34 +59,34 @@ class SentPacket(Packet):
 
 
 def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> SentPacket:
-    """The packet that opens a connection, to the next hop with this MAC."""
+    """Build the first packet of a connection. `mac` is the MAC address of the next hop."""
     fields = {"dl_src": source.mac, "dl_dst": mac}
     if not traffic.version:
         return SentPacket({"dl_type": UNKNOWN_TYPE, **fields})
-    six = "6" if traffic.version == 6 else ""
-    kind = "ipv6" if six else "nw"
-    own, peer = source.addresses(traffic.version)[0], to.addresses(traffic.version)[0]
-    fields |= {f"{kind}_src": own, f"{kind}_dst": peer, "nw_ttl": TTL}
+    suffix = "6" if traffic.version == 6 else ""
+    kind = "ipv6" if suffix else "nw"
+    source_ip, target_ip = source.addresses(traffic.version)[0], to.addresses(traffic.version)[0]
+    fields |= {f"{kind}_src": source_ip, f"{kind}_dst": target_ip, "nw_ttl": TTL}
     if traffic.protocol in (ICMP, ICMPV6):
-        name = "icmpv6_type" if six else "icmp_type"
-        return SentPacket({f"icmp{six}": "", **fields, name: str(ECHO[traffic.version])})
+        name = "icmpv6_type" if suffix else "icmp_type"
+        return SentPacket({f"icmp{suffix}": "", **fields, name: str(ECHO[traffic.version])})
     if word := WORDS.get(traffic.protocol):
         ports = {f"{word}_src": str(SOURCE_PORT), f"{word}_dst": str(traffic.port)}
-        return SentPacket({f"{word}{six}": "", **fields, **ports})
+        return SentPacket({f"{word}{suffix}": "", **fields, **ports})
     return SentPacket(
-        {"ipv6" if six else "ip": "", **fields, "nw_proto": str(traffic.protocol)}, str(traffic.protocol)
+        {"ipv6" if suffix else "ip": "", **fields, "nw_proto": str(traffic.protocol)}, str(traffic.protocol)
     )
 
 
 def outgoing_packet(way: OutsideWay, source: Sender) -> SentPacket:
-    """What an endpoint sends to the next hop in its outer network, by its gateway."""
+    """Build a packet that an endpoint sends through its gateway to the router's outside next hop."""
     gateway = source.topology.gateway_mac(source.network)
     packet = first_packet(way.traffic, source, source, gateway)
     return replace(packet, fields={**packet.fields, "nw_dst": way.peer})
 
 
 def incoming_packet(way: OutsideWay, topology: Topology, uplink: str, network: str) -> SentPacket:
-    """What comes in by an uplink for an outer address."""
+    """Build a packet that arrives through an uplink and is addressed to an outside NAT address."""
     node = topology.nodes[uplink]
     tag = node.trunk.get(network) if isinstance(node, Uplink) else None
     fields = {"dl_src": OUTSIDE, "dl_dst": topology.gateway_mac(network), "nw_ttl": TTL}
@@ -98,7 +101,10 @@ def incoming_packet(way: OutsideWay, topology: Topology, uplink: str, network: s
 
 
 def _client_port(way: OutsideWay, topology: Topology) -> int:
-    """Return a source port for which a port forward selects the endpoint (openflow_apps/nat/)."""
+    """Return a source port that makes a port forward choose this endpoint among its targets.
+
+    The flows choose the target by the client's source port (see openflow_apps/nat/conntrack_actions.py).
+    """
     if not way.service:
         return SOURCE_PORT
     router = topology.routers[way.router]
@@ -110,7 +116,11 @@ def _client_port(way: OutsideWay, topology: Topology) -> int:
 def macs(
     implied: ExpectedMatrix, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
 ) -> Iterator[str]:
-    """MACs of the host's next hop; where nothing may pass at all, also those an attacker would try."""
+    """Yield the destination MAC addresses with which to test a pair of endpoints.
+
+    Normally, only the next hop is tested. If the endpoints must be isolated, the test uses the addresses that
+    an attacker would try: the destination's and the gateway's.
+    """
     topology = source.topology
     gateway = topology.gateway_mac(source.network)
     if verdict.why not in APART:
@@ -123,6 +133,6 @@ def macs(
 
 
 def floods(source: Sender) -> Iterator[SentPacket]:
-    """Frames that are flooded: broadcast, and unknown unicast."""
+    """Yield two frames that a switch floods: a broadcast frame and an unknown unicast frame."""
     for mac in (BROADCAST, UNDECLARED_MAC):
         yield SentPacket({"dl_type": UNKNOWN_TYPE, "dl_src": source.mac, "dl_dst": mac})

@@ -1,7 +1,7 @@
-"""Reachability probe by Ethernet frames, which may arrive where no address leads.
+"""Probe reachability with raw Ethernet frames, which can reach endpoints that have no IP route.
 
-Every endpoint has a socket inside its own network namespace, bound to its own device. A socket stays in the
-namespace it was opened in, so one loop serves them all.
+Each endpoint gets a socket in its own network namespace, bound to its own device. A socket stays in the
+namespace in which it was opened, so one event loop can serve all sockets.
 """
 
 from __future__ import annotations
@@ -23,24 +23,28 @@ from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.time_scale import scaled
 
 SILENCE_TIMEOUT = 1.0
-"""Seconds to wait for a packet that should not come; on one host one takes less than a millisecond.
+"""The probe waits this many seconds to confirm that a forbidden packet does not arrive.
 
-No time limit: on a machine that is many times slower it is long enough, too.
+Within one host, a packet takes less than a millisecond. The wait is therefore long enough even on a much
+slower host, and is not scaled like other timeouts.
 """
 TIMEOUT = scaled(6.0)
-"""Seconds to wait for packets that should come: IPv6 addresses take up to 2 s to become usable (RFC 4862)."""
+"""The probe waits at most this many seconds for the expected packets.
+
+An IPv6 address takes up to 2 s to become usable (RFC 4862).
+"""
 RETRY = 0.2
-"""Seconds between two rounds of questions."""
+"""The probe sends its packets again after this many seconds."""
 
 ETHERTYPE = 0x88B5
-"""IEEE 802 local experimental ethertype 1 (IEEE 802, table 12-3)."""
+"""Probe frames use Local Experimental EtherType 1 (IEEE 802, table 12-3)."""
 MIN_FRAME = 60
-"""Octets of the shortest Ethernet frame, without its check sequence (IEEE 802.3 3.2.8)."""
+"""The shortest Ethernet frame has this many bytes, without its check sequence (IEEE 802.3 3.2.8)."""
 BROADCAST = b"\xff" * 6
 BUFFER = 1 << 20
 
 _HEADER, _NAME = 14, 26
-"""Octets of an Ethernet header, and with the nonce behind it; the sender's name follows."""
+"""In a probe frame, the nonce and the sender's name begin at these byte offsets."""
 
 TRANSIENT_ERRORS = {
     errno.EAGAIN,
@@ -52,7 +56,10 @@ TRANSIENT_ERRORS = {
     errno.ECONNREFUSED,
     errno.EPERM,
 }
-"""Errors where no packet can leave, or not yet: another round follows, or the pair is not reached."""
+"""These socket errors mean that a packet cannot be sent at the moment.
+
+The probe tries again in the next round. If the error persists, the destination counts as unreachable.
+"""
 
 
 def observe(
@@ -81,7 +88,7 @@ def observe(
 
 
 def _open_all(topology: Topology, absent: Collection[str], stack: ExitStack) -> dict[str, socket.socket]:
-    """A socket for every endpoint of a namespace. Closed with the stack."""
+    """Open a socket for each endpoint in a local namespace. Closing `stack` closes the sockets."""
     sockets = {}
     for name, node in topology.nodes.items():
         if isinstance(node, Namespace) and node.interfaces and name not in absent:
@@ -92,8 +99,9 @@ def _open_all(topology: Topology, absent: Collection[str], stack: ExitStack) -> 
 
 
 def _open(end: str, device: str, stack: ExitStack) -> socket.socket:
-    """Raises UserError where the device is not there."""
-    # Protocol 0 receives nothing; bind() then sets device and ethertype at once, so no other device slips in.
+    """Open a raw socket on an endpoint's device. Raise UserError if the device does not exist."""
+    # A socket with protocol 0 receives nothing. bind() then sets the device and the EtherType together, so
+    # the socket never receives frames from another device.
     sock = stack.enter_context(socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0))
     try:
         sock.bind((device, ETHERTYPE))
@@ -111,11 +119,12 @@ def _open(end: str, device: str, stack: ExitStack) -> socket.socket:
 
 
 class _Exchange:
-    """The frames of one run, which carry its nonce and the sender's name."""
+    """One run of the Ethernet probe. Each frame carries the nonce of the run and the sender's name."""
 
     def __init__(self, topology: Topology, absent: Collection[str], stack: ExitStack) -> None:
         with ThreadPoolExecutor(1) as thread:
-            # A network namespace belongs to a thread, and this one ends here.
+            # Entering a network namespace affects only the calling thread, so a temporary thread opens the
+            # sockets.
             self._sockets = thread.submit(_open_all, topology, absent, stack).result()
         self._macs: dict[str, bytes] = {end: sock.getsockname()[4] for end, sock in self._sockets.items()}
         self._nonce = secrets.token_bytes(12)
@@ -125,7 +134,7 @@ class _Exchange:
             self._selector.register(sock, selectors.EVENT_READ, end)
 
     def round(self, seconds: float) -> None:
-        """Send every frame, then receive for `seconds`."""
+        """Send the probe frames of all endpoints, and then receive frames for the given time."""
         for end in self._sockets:
             self._send(end)
         end_of_round = time.monotonic() + seconds
@@ -135,9 +144,9 @@ class _Exchange:
                     self._hear(key.data, frame)
 
     def _send(self, end: str) -> None:
-        own = self._macs[end]
-        for mac in {BROADCAST, *self._macs.values()} - {own}:
-            frame = mac + own + ETHERTYPE.to_bytes(2, "big") + self._nonce + end.encode() + b"\0"
+        source_mac = self._macs[end]
+        for mac in {BROADCAST, *self._macs.values()} - {source_mac}:
+            frame = mac + source_mac + ETHERTYPE.to_bytes(2, "big") + self._nonce + end.encode() + b"\0"
             with ignore_transient_errors():
                 self._sockets[end].send(frame.ljust(MIN_FRAME, b"\0"))
 
@@ -148,7 +157,7 @@ class _Exchange:
 
 
 def received(sock: socket.socket) -> Iterator[tuple[bytes, tuple[Any, ...]]]:
-    """Everything that waits in the socket, each with its sender's address."""
+    """Yield each packet that is waiting in the socket, together with the sender's address."""
     while True:
         try:
             yield sock.recvfrom(2048)

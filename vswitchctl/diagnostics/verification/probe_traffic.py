@@ -1,8 +1,9 @@
-"""Reachability probe by kind of traffic: real pings, UDP and TCP between endpoints of an applied topology.
+"""Probe reachability by sending real ICMP, UDP and TCP packets between the endpoints of a topology.
 
-Every endpoint listens on the ports that stand for a kind, and answers with its name; a ping counts where its
-target received it, too. So an answer is known by its endpoint, whatever address it has. All sockets are in
-their endpoint's namespace and bound to its device; one loop serves them all.
+Each endpoint listens on the tested ports and replies with its name. A ping counts only if the target also saw
+the request. The probe can therefore identify the replying endpoint even if endpoints share an address. Each
+socket is in its endpoint's namespace and is bound to the endpoint's device. One event loop serves all
+sockets.
 """
 
 from __future__ import annotations
@@ -45,22 +46,25 @@ from vswitchctl.topology.queries.traffic_classes import (
 )
 
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
-"""linux/in.h, linux/in6.h: bind to an address that is not usable yet, as IPv6's are for some seconds."""
+"""These socket options allow binding to an address that is not usable yet (linux/in.h, linux/in6.h).
+
+A new IPv6 address is unusable for a few seconds.
+"""
 
 BACKLOG = 1024
 SOCKETS = 65536
-"""Open files at most: one for each connection that is tried."""
+"""The probe raises its limit of open files to this number, because each connection needs a socket."""
 
 _HEADER = struct.Struct("!4s8sI")
-"""Magic, the run's nonce, number of the question."""
+"""A probe payload begins with a magic value, the nonce of the run and the index of the request."""
 _MAGIC = b"vswt"
 
 PROBE_PROTOCOLS = (ICMP, ICMPV6, TCP, UDP)
-"""Protocols that the probe can send."""
+"""The probe can send packets of these protocols."""
 
 
 class ProbeRequest(NamedTuple):
-    """A query of an endpoint to an address: any endpoint that has it may answer."""
+    """A probe from an endpoint to an IP address. Any endpoint that has the address may reply."""
 
     source: str
     address: str
@@ -69,14 +73,21 @@ class ProbeRequest(NamedTuple):
 
 @dataclass
 class ProbeReplies:
-    """answered: endpoints that answered. unasked: why some could not be asked."""
+    """The results of a probe run.
+
+    `answered` maps each request to the endpoints that replied. `unasked` maps each request that could not be
+    sent to the reason.
+    """
 
     answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
     unasked: dict[ProbeRequest, str] = field(default_factory=dict)
 
 
 def asks(topology: Topology, questions: Iterable[tuple[str, str, Traffic]]) -> dict[ProbeRequest, list[str]]:
-    """Each packet once -> its targets: several where tenants have the same addresses."""
+    """Map each distinct probe request to the endpoints that it tests.
+
+    A request tests several endpoints if tenants use the same IP addresses.
+    """
     endpoints = topology.endpoints()
     targets_by_packet: dict[ProbeRequest, list[str]] = {}
     for source, to, traffic in questions:
@@ -97,12 +108,14 @@ def probe_traffic(
     quiet: float = SILENCE_TIMEOUT,
     timeout: float = TIMEOUT,
 ) -> ProbeReplies:
-    """Ask all at once. Takes `quiet` seconds where all that is wanted answers, else `timeout`.
+    """Send all probe requests concurrently, and return the replies.
+
+    The call takes `quiet` seconds if all replies in `wanted` arrive, and up to `timeout` seconds otherwise.
 
     The namespaces in `absent` are on other hosts. A target in such a namespace counts as having replied if an
     echo reply arrives from its address.
 
-    Raises UserError where a namespace or device is not there, or the caller is not root.
+    Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """
     _raise_limit()
     with ExitStack() as stack:
@@ -112,9 +125,9 @@ def probe_traffic(
             exchange.round(RETRY)
             observed = exchange.heard
             complete = all(
-                observed.answered.get(ask, set()).issuperset(ends)
-                for ask, ends in wanted.items()
-                if ask not in observed.unasked
+                observed.answered.get(request, set()).issuperset(ends)
+                for request, ends in wanted.items()
+                if request not in observed.unasked
             )
             if time.monotonic() - start >= (quiet if complete else timeout):
                 return observed
@@ -132,7 +145,7 @@ def _raise_limit() -> None:
 
 
 class _Exchange:
-    """The sockets of one run, and what came in by them."""
+    """The sockets of one probe run, and the replies that the sockets have received."""
 
     def __init__(
         self,
@@ -163,29 +176,36 @@ class _Exchange:
             if (
                 isinstance(topology.nodes[node], Namespace)
                 and node not in absent
-                and (end in targets or any(ask.source == end for ask in self._asks))
+                and (end in targets or any(request.source == end for request in self._asks))
             ):
                 by_node.setdefault(node, []).append(end)
         ports: list[tuple[Family, int, int]] = sorted(
-            {(_family(ask.traffic), ask.traffic.protocol, ask.traffic.port) for ask in self._asks}
+            {
+                (_family(request.traffic), request.traffic.protocol, request.traffic.port)
+                for request in self._asks
+            }
         )
-        idents: dict[str, list[int]] = {}
-        for number, ask in enumerate(self._asks):
-            idents.setdefault(ask.source, []).append(number)
-            if ask.traffic.protocol not in PROBE_PROTOCOLS:
-                self.heard.unasked[ask] = (
-                    f"the probe cannot send traffic of type '{ask.traffic.name}' through a socket"
+        requests_by_source: dict[str, list[int]] = {}
+        for number, request in enumerate(self._asks):
+            requests_by_source.setdefault(request.source, []).append(number)
+            if request.traffic.protocol not in PROBE_PROTOCOLS:
+                self.heard.unasked[request] = (
+                    f"the probe cannot send traffic of type '{request.traffic.name}' through a socket"
                 )
         with ThreadPoolExecutor(1) as thread:
-            # A network namespace belongs to a thread, and this one ends here.
+            # Entering a network namespace affects only the calling thread, so a temporary thread opens the
+            # sockets.
             for node, ends in by_node.items():
                 thread.submit(enter, node).result()
                 for end in ends:
-                    opened = _Opening(end, endpoints[end], stack)
-                    thread.submit(self._open, opened, ports, idents.get(end, [])).result()
+                    socket_factory = _Opening(end, endpoints[end], stack)
+                    thread.submit(self._open, socket_factory, ports, requests_by_source.get(end, [])).result()
 
     def _open(self, opening: _Opening, ports: list[tuple[Family, int, int]], idents: list[int]) -> None:
-        """Open an endpoint's sockets in its namespace: to answer with, then to ask with."""
+        """Open the sockets with which an endpoint receives and sends probes.
+
+        The calling thread must be in the endpoint's namespace.
+        """
         end = opening.end
         for version in opening.addresses:
             sock = opening.raw(version)
@@ -211,12 +231,12 @@ class _Exchange:
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
-            word = TCP if kind is socket.SOCK_STREAM else UDP
-            for ask in self._asks:
-                if (ask.address, ask.traffic.protocol, ask.traffic.port) == (
-                    opening.addresses[version], word, port,
+            protocol = TCP if kind is socket.SOCK_STREAM else UDP
+            for request in self._asks:
+                if (request.address, request.traffic.protocol, request.traffic.port) == (
+                    opening.addresses[version], protocol, port,
                 ):  # fmt: skip
-                    self.heard.unasked[ask] = (
+                    self.heard.unasked[request] = (
                         f"another program already uses port {port} on endpoint {opening.end}"
                     )
             return
@@ -230,16 +250,16 @@ class _Exchange:
         self._selector.register(sock, selectors.EVENT_READ, (take, end, version))
 
     def round(self, seconds: float) -> None:
-        """Ask what is not answered yet, then serve what comes in for `seconds`."""
-        for number, ask in enumerate(self._asks):
-            if ask not in self.heard.answered and ask not in self.heard.unasked:
+        """Send each request that has no reply yet, and then handle incoming packets for the given time."""
+        for number, request in enumerate(self._asks):
+            if request not in self.heard.answered and request not in self.heard.unasked:
                 with ignore_transient_errors():
-                    self._send(number, ask)
+                    self._send(number, request)
         end_of_round = time.monotonic() + seconds
         while (remaining := end_of_round - time.monotonic()) > 0:
             for key, _ in self._selector.select(remaining):
-                take, end, version = key.data
-                take(key.fileobj, end, version)
+                handler, end, version = key.data
+                handler(key.fileobj, end, version)
 
     def _send(self, number: int, ask: ProbeRequest) -> None:
         traffic, data = ask.traffic, _HEADER.pack(_MAGIC, self._nonce, number)
@@ -252,7 +272,10 @@ class _Exchange:
             sock.sendto(echo_request(traffic.version, self._ident, number & 0xFFFF, data), (ask.address, 0))
 
     def _connect(self, number: int, ask: ProbeRequest) -> None:
-        """Once; again where it could not begin yet. The kernel retransmits what is lost."""
+        """Start the TCP connection of a request, unless it has already been started.
+
+        One successful start is enough, because the kernel retransmits lost packets.
+        """
         sock = self._connects.get(number)
         if sock is None:
             return
@@ -266,7 +289,7 @@ class _Exchange:
             )
 
     def _told(self, sock: socket.socket, number: int, _version: int) -> None:
-        """Note the endpoint that accepted; none where it was refused."""
+        """Record which endpoint accepted a TCP connection. Record nothing if the connection was refused."""
         try:
             data = sock.recv(2048)
         except OSError as error:
@@ -286,7 +309,8 @@ class _Exchange:
                 if error.errno not in TRANSIENT_ERRORS:
                     raise
                 return
-            self._stack.enter_context(sock)  # the asking end closes it
+            # The accepted socket stays open, because the client closes the connection.
+            self._stack.enter_context(sock)
             with ignore_transient_errors():
                 sock.send(_HEADER.pack(_MAGIC, self._nonce, 0) + end.encode())
 
@@ -302,7 +326,10 @@ class _Exchange:
                 self._note(*parsed)
 
     def _ping(self, sock: socket.socket, end: str, version: int) -> None:
-        """A raw socket receives the requests that its kernel answers, and the replies."""
+        """Record the echo requests and the echo replies that an endpoint's raw socket has received.
+
+        The kernel itself replies to the requests.
+        """
         for packet, _ in received(sock):
             message = packet[(packet[0] & 0xF) * 4 :] if version == 4 else packet
             parsed = self._parse(message[8:])
@@ -320,7 +347,7 @@ class _Exchange:
         self.heard.answered.setdefault(self._asks[number], set()).add(name)
 
     def _parse(self, data: bytes) -> tuple[int, str] | None:
-        """(number, name) of a packet of this run, else None."""
+        """Return the request index and the endpoint name in a payload, or None if it is not from this run."""
         if len(data) < _HEADER.size:
             return None
         magic, nonce, number = _HEADER.unpack_from(data)
@@ -330,7 +357,10 @@ class _Exchange:
 
 
 class _Opening:
-    """Makes sockets of an endpoint, by a thread in its namespace. Closed with the stack."""
+    """A factory for the sockets of one endpoint.
+
+    The calling thread must be in the endpoint's namespace. Closing `stack` closes the sockets.
+    """
 
     def __init__(self, end: str, interface: Interface, stack: ExitStack) -> None:
         self.end = end
@@ -342,7 +372,10 @@ class _Opening:
         return self._bound(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, 0)
 
     def bound(self, version: int, kind: socket.SocketKind, ports: range) -> socket.socket:
-        """To the first address, and a port of these that is free; for one alone raises OSError EADDRINUSE."""
+        """Return a socket that is bound to the endpoint's first address and to a free port in `ports`.
+
+        Raise OSError with EADDRINUSE if all of the ports are in use.
+        """
         family: Family = 4 if version == 4 else 6
         for port in _shuffled(ports):
             try:
@@ -365,7 +398,7 @@ class _Opening:
             sock.setblocking(False)
             if kind is socket.SOCK_STREAM:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                # It is closed by a reset, so that no port stays taken and the next run may use it.
+                # Closing the socket sends a TCP reset, so that the port is free for the next run at once.
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             level, option = (
                 (socket.IPPROTO_IP, IP_FREEBIND) if version == 4 else (socket.IPPROTO_IPV6, IPV6_FREEBIND)
@@ -386,7 +419,7 @@ class _Opening:
 
 
 def _shuffled(ports: range) -> Iterator[int]:
-    """All of them, from a random one on."""
+    """Yield all ports of a range, starting at a random port and wrapping around."""
     first = secrets.randbelow(len(ports))
     yield from ports[first:]
     yield from ports[:first]

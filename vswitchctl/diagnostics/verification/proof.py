@@ -64,12 +64,12 @@ from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PROGRESS = 200
-"""Packets between two lines of progress."""
+"""The verification reports its progress each time it has traced this many packets."""
 
 SHOWN_UNPROVEN = 20
 
 MAX_OUTSIDE_PATHS = 500
-"""Maximum number of ways out and in that are traced."""
+"""A verification traces at most this many NAT paths, inbound and outbound together."""
 
 
 class _Found(NamedTuple):
@@ -88,7 +88,10 @@ class _Found(NamedTuple):
 
 
 class VerifyService:
-    """Thread-safe. The traced packets are never sent, but the hosts may send health probes."""
+    """The service that verifies topologies. It is thread-safe.
+
+    The traced packets are never sent, but the hosts may send health probes.
+    """
 
     def __init__(
         self,
@@ -102,8 +105,9 @@ class VerifyService:
     ) -> None:
         """Create the service.
 
-        `peers` is the client for other hosts' daemons. `whole` returns every topology, including topologies
-        that have no part on this host. `protections` reads the protections of this host.
+        `peers` is the client for the daemons of other hosts. `whole` returns all topologies, including
+        topologies that do not use this host. `protections` returns the status of this host's safeguards
+        outside the OpenFlow tables, such as packet filters.
         """
         self._flows = flows
         self._loop = loop
@@ -114,20 +118,24 @@ class VerifyService:
         self._health = health
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
-        """Progress; the last one has the result. Raises NotFound, Unreachable."""
-        last = self._loop.snapshot().last_pass
+        """Verify a topology and yield progress reports. The last report contains the result.
+
+        Raise NotFound for an unknown name, and Unreachable if the local switch or the database does not
+        reply.
+        """
+        last_pass = self._loop.snapshot().last_pass
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(
-            self._flows.names(), last.desired.cookies, self._commands, self._peers, self._whole, faults
+            self._flows.names(), last_pass.desired.cookies, self._commands, self._peers, self._whole, faults
         )
         stored = hosts.topology(request.topology)
-        implied = ExpectedMatrix(stored.topology)
-        sources, targets = ends_of(implied, request.source), ends_of(implied, request.to)
-        sample = chosen(implied, sources, targets, request.limit)
+        matrix = ExpectedMatrix(stored.topology)
+        sources, targets = ends_of(matrix, request.source), ends_of(matrix, request.to)
+        sample = chosen(matrix, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
-        proof = _Proof(hosts, switches, stored, implied)
+        proof = _Proof(hosts, switches, stored, matrix)
         yield from proof.run(sample, sources, targets)
-        groups, cells, traffic = matrix_views(stored, implied, sources, targets)
+        groups, cells, traffic = matrix_views(stored, matrix, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
         # A mirror copies packets to its output port regardless of the flows.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
@@ -135,11 +143,11 @@ class VerifyService:
         view = VerifyView(
             topology=stored.topology.name,
             generation=stored.generation,
-            status=topology_view(stored, last).status.value,
+            status=topology_view(stored, last_pass).status.value,
             traffic=traffic,
             groups=groups,
             cells=cells,
-            differences=(*expectation_views(stored, implied, set(sources), set(targets)), *proof.differences),
+            differences=(*expectation_views(stored, matrix, set(sources), set(targets)), *proof.differences),
             isolation=proof.isolation.views(exposed),
             proof=proof.view(sample),
             outside=tuple(outside_view(stored, way) for way in proof.outside),
@@ -154,7 +162,10 @@ class VerifyService:
 
 
 class _Proof:
-    """One run. Every packet is traced to its end, and counts for isolation, whatever it was sent for."""
+    """One run of a verification.
+
+    Every packet is traced to the end of its path, and is also checked for a breach of tenant isolation.
+    """
 
     def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: ExpectedMatrix) -> None:
         self._hosts = hosts
@@ -177,26 +188,26 @@ class _Proof:
         self.mirror_ports: set[str] = set()
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
-        todo = [self._counted(question.source, self._ask_pair(question)) for question in sample.questions]
+        traces = [self._counted(packet.source, self._ask_pair(packet)) for packet in sample.questions]
         senders = [group[0].end for group in by_bridge(self._implied, sources)]
-        todo += [self._counted(end, self._flood(end), questions=0) for end in senders]
-        todo += [
+        traces += [self._counted(end, self._flood(end), questions=0) for end in senders]
+        traces += [
             self._noting_stopped_hosts(_pair_of(way), self._outside(way))
             for way in self._ways(sources, targets)
         ]
         self.isolation.begin(sources, targets)
-        total = len(todo)
+        total = len(traces)
         yield VerifyProgress(done=0, total=total)
-        for _ in trace_in_batches(todo, self._many, self._refused):
+        for _ in trace_in_batches(traces, self._many, self._refused):
             self.done += 1
             if self.done % PROGRESS == 0:
                 yield VerifyProgress(done=self.done, total=total)
-        self.differences.sort(key=lambda one: (one.source, one.to, one.traffic))
+        self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
 
     def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[OutsideWay]:
-        """Ways between these endpoints and outer networks, as many as are traced."""
-        found = outside_ways(self._stored.topology)
-        self.outside = [way for way in found if way.end in (targets if way.incoming else sources)]
+        """Return the NAT paths of the selected endpoints, up to the limit of `MAX_OUTSIDE_PATHS`."""
+        nat_paths = outside_ways(self._stored.topology)
+        self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
                 f"the verify command checks at most {MAX_OUTSIDE_PATHS} NAT paths, inbound and "
@@ -206,7 +217,10 @@ class _Proof:
         return self.outside[:MAX_OUTSIDE_PATHS]
 
     def _outside(self, way: OutsideWay) -> Following[bool]:
-        """Compare a packet out or in with what the file says. Raises UserError where another host decides."""
+        """Trace a packet along a NAT path, and record a difference if the result is not as declared.
+
+        Raise UserError if the result depends on which host is the active gateway host.
+        """
         topology = self._stored.topology
         outer = topology.routers[way.router].outside or ""
         uplinks = uplinks_of(topology, outer)
@@ -217,28 +231,28 @@ class _Proof:
                 "external address of the router. The hosts choose the receiver at run time"
             )
         if way.incoming:
-            at = find_entry(self._switches.cross(uplinks[0]), f"{topology.name}/{uplinks[0]}")
-            walk = yield from self._follow(at, None, incoming_packet(way, topology, uplinks[0], outer))
+            ingress = find_entry(self._switches.cross(uplinks[0]), f"{topology.name}/{uplinks[0]}")
+            walk = yield from self._follow(ingress, None, incoming_packet(way, topology, uplinks[0], outer))
             arrivals = walk.reached.keys() & {way.end, inner.via}
-            good = bool(arrivals)
+            is_correct = bool(arrivals)
         else:
-            at = inner
+            ingress = inner
             walk = yield from self._follow(inner, None, outgoing_packet(way, inner))
-            ends = {end for end, one in topology.endpoints().items() if one.network == outer}
+            ends = {end for end, interface in topology.endpoints().items() if interface.network == outer}
             arrivals = walk.reached.keys() & {*uplinks, *ends}
-            good = bool(arrivals)
-        losses = Losses(self._hosts, at, walk, min(self._mtu(inner), self._mtus[outer]), ip_version=4)
+            is_correct = bool(arrivals)
+        losses = Losses(self._hosts, ingress, walk, min(self._mtu(inner), self._mtus[outer]), ip_version=4)
         lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
         if lost and len(lost) == len(arrivals):
             self.blocked.add(lost[0].fault, *_pair_of(way))
         if not way.incoming:
-            if good and not walk.translations and len(uplinks) > 1:
+            if is_correct and not walk.translations and len(uplinks) > 1:
                 raise UserError(
                     "another host on the physical LAN translates the source address of these packets"
                 )
-            given = [int(IPv4Address(one.after[0])) for one in walk.translations]
-            good = good and any(address in way.addresses for address in given)
-        if not good:
+            nat_addresses = [int(IPv4Address(translation.after[0])) for translation in walk.translations]
+            is_correct = is_correct and any(address in way.addresses for address in nat_addresses)
+        if not is_correct:
             self.differences.append(self._missing(way, walk))
         return True
 
@@ -247,7 +261,7 @@ class _Proof:
         return (interface.mtu if interface else None) or self._mtus[endpoint.network]
 
     def _noting_stopped_hosts(self, pair: tuple[str, str], following: Following[bool]) -> Following[bool]:
-        """Count a pair as blocked if its path leads to a host that is down."""
+        """Run a trace, and record its endpoint pair as blocked if the path leads to a host that is down."""
         try:
             return (yield from following)
         except HostUnavailable as error:
@@ -296,7 +310,10 @@ class _Proof:
         self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
 
     def _counted(self, source: str, following: Following[bool], questions: int = 1) -> Following[bool]:
-        """Count a packet that cannot be traced on another machine: it may reach any tenant."""
+        """Run a trace, and count it as incomplete if a host on the path is unavailable.
+
+        The packet of an incomplete trace might reach any tenant.
+        """
         try:
             return (yield from following)
         except HostUnavailable:
@@ -305,7 +322,11 @@ class _Proof:
             raise
 
     def _place(self, end: str) -> Sender:
-        """Raises Beyond, and UserError where it is plugged into nothing now."""
+        """Return the bridge and the port of an endpoint.
+
+        Raise HostUnavailable if the endpoint's host cannot be queried, and UserError if the endpoint is
+        disconnected.
+        """
         if end not in self._places:
             try:
                 names = self._switches.cross(split_end(end)[0])
@@ -318,14 +339,14 @@ class _Proof:
         return sender
 
     def _flood(self, end: str) -> Following[bool]:
-        source, beyond = self._place(end), None
+        source, host_error = self._place(end), None
         for packet in floods(source):
             try:
                 yield from self._follow(source, None, packet)
             except HostUnavailable as error:
-                beyond = error
-        if beyond is not None:
-            raise beyond
+                host_error = error
+        if host_error is not None:
+            raise host_error
         return True
 
     def _ask_pair(self, question: SampledPacket) -> Following[bool]:
@@ -387,45 +408,48 @@ class _Proof:
     def _follow(
         self, source: Sender, to: str | None, packet: SentPacket, request: Walk | None = None
     ) -> Following[Walk]:
-        """Trace every branch to its end. Raise Beyond if a branch leads to a host that cannot be asked.
+        """Trace every branch of a packet's path to its end.
 
-        If the packet is a reply, `request` is the path of the packet that it replies to.
+        If the packet is a reply, `request` is the path of the request. Raise HostUnavailable if a branch
+        leads to a host that cannot be queried.
         """
-        beyond: list[HostUnavailable] = []
+        host_errors: list[HostUnavailable] = []
 
         def cross(node: str) -> HostNames:
             try:
                 return self._switches.cross(node)
-            except HostUnavailable as error:  # other branches may reach another tenant
-                beyond.append(error)
+            # The trace continues, because another copy of the packet may still reach another tenant.
+            except HostUnavailable as error:
+                host_errors.append(error)
                 return self._switches.names
 
-        remembered, translations = (reply_states(request), request.translations) if request else ({}, ())
+        zone_states, translations = (reply_states(request), request.translations) if request else ({}, ())
         walker = Walker(
-            _nothing_known, self._switches.names, packet, remembered, cross=cross, translations=translations
+            _nothing_known, self._switches.names, packet, zone_states, cross=cross, translations=translations
         )
         walk = yield from walker.asking(source.bridge, source.port)
         self.unresolved.update(walk.unresolved)
         self.mirror_ports.update(walk.mirror_ports.values())
         if source.is_end:
             self.isolation.note(source.end, to, packet, walk)
-        # A translated packet that has arrived does not depend on the other gateway hosts that were asked.
-        if beyond and not (walk.translations and walk.reached.keys() == {to}):
-            raise beyond[0]
+        # If the packet has passed NAT and reached its destination, an unavailable standby host does not
+        # matter.
+        if host_errors and not (walk.translations and walk.reached.keys() == {to}):
+            raise host_errors[0]
         return walk
 
     def _difference(self, question: SampledPacket, outcome: _Found) -> DifferenceView:
-        implied = self._implied
-        source, to = implied.endpoints[question.source], implied.endpoints[question.to]
-        verdict = implied.verdicts(question.source, question.to)[question.traffic]
-        strange = self._stranger(outcome)
+        matrix = self._implied
+        source, to = matrix.endpoints[question.source], matrix.endpoints[question.to]
+        verdict = matrix.verdicts(question.source, question.to)[question.traffic]
+        foreign_step = self._stranger(outcome)
         by_mirror = not outcome.delivered and outcome.walk.mirror_ports
         sentence = outcome.said.sentence
-        decided = outcome.said.decided if strange is None else strange
+        decided = outcome.said.decided if foreign_step is None else foreign_step
         if decided is None and outcome.walk.steps and not by_mirror:
             decided = len(outcome.walk.steps) - 1
         hop = None if decided is None else self._judge.hop(outcome.walk.steps[decided])
-        if strange is not None and hop is not None:
+        if foreign_step is not None and hop is not None:
             sentence = (
                 (
                     "the packet is delivered by a flow that vswitchctl did not install, in table "
@@ -440,7 +464,7 @@ class _Proof:
         return DifferenceView(
             source=question.source,
             to=question.to,
-            traffic=implied.traffic[question.traffic].text,
+            traffic=matrix.traffic[question.traffic].text,
             expected=verdict.reaches,
             reason=in_words(verdict, source, to),
             line=line_of(self._stored, deciding_entity(verdict, source, to), verdict.rule),
@@ -450,7 +474,7 @@ class _Proof:
         )
 
     def _stranger(self, outcome: _Found) -> int | None:
-        """The first foreign flow on the path."""
+        """Return the first step on the path whose flow vswitchctl did not install, or None."""
         walk = outcome.walk
         ends = [*walk.reached.values(), *walk.ends] if outcome.delivered else walk.ends
         for end in ends:
@@ -465,7 +489,7 @@ def _pair_of(way: OutsideWay) -> tuple[str, str]:
 
 
 def _refuse_moved(to: Sender, packet: SentPacket, walk: Walk) -> None:
-    """Raise UserError where the packet's address floats, and another interface has it."""
+    """Raise UserError if the destination address is a virtual IP that another interface holds."""
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
     if moved := walk.reached.keys() & set(holders):
@@ -476,5 +500,5 @@ def _refuse_moved(to: Sender, packet: SentPacket, walk: Walk) -> None:
 
 
 def _nothing_known(*_: str) -> str:
-    """An empty conntrack dump: every packet opens a new connection, whatever entries there are."""
+    """Return an empty conntrack dump, so that every traced packet opens a new connection."""
     return ""

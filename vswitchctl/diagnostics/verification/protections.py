@@ -1,4 +1,7 @@
-"""Collect the protections of a topology from all of its hosts, for a verification."""
+"""Collect the status of a topology's protections from all of its hosts.
+
+A protection is a safeguard outside the OpenFlow tables, such as a filter that shields the host's IP stack.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +18,17 @@ from vswitchctl.model.views.verify import AssumptionView, ProtectionsView, Prote
 
 
 class SiteProtections(NamedTuple):
-    """The reported protections. `unread` has an assumption for each host that did not report."""
+    """The status of the safeguards, such as packet filters, that the hosts have reported.
+
+    For each host that did not report, `unread` records the assumption that the host is protected.
+    """
 
     views: tuple[ProtectionView, ...]
     unread: tuple[AssumptionView, ...]
 
     @property
     def summary(self) -> ProtectionsView:
-        """Return the number of checked protections, and the protections that are not in order."""
+        """Return the number of checked protections, and the protections that failed their check."""
         checked = [view for view in self.views if view.status != "assumed"]
         failed = tuple(view for view in checked if view.status != "protected")
         return ProtectionsView(checked=len(checked), failed=failed)
@@ -39,28 +45,28 @@ def site_protections(
     name = stored.topology.name
     views = [view.model_copy(update={"host": host}) for view in local if view.topology == name]
     places = set(placement(stored.topology).values())
-    others = {
+    remote_hosts = {
         place or stored.home
         for place in places
         if not is_switch(place) and not is_here(place, host, stored.home)
     }
-    question = Question(f"{API}/protections", (("topology", name),))
-    replies = {} if peers is None else peers.ask_all(question, others - silent)
-    reasons = dict.fromkeys(others - replies.keys(), "the host's daemon does not reply")
-    for other, reply in replies.items():
+    request = Question(f"{API}/protections", (("topology", name),))
+    replies = {} if peers is None else peers.ask_all(request, remote_hosts - silent)
+    reasons = dict.fromkeys(remote_hosts - replies.keys(), "the host's daemon does not reply")
+    for remote_host, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # An earlier release lacks this API route and the protections.
-            reasons[other] = error.message
+        except VswitchctlError as error:  # An older release has neither this API route nor the protections.
+            reasons[remote_host] = error.message
     unread = tuple(
         AssumptionView(
             kind="unchecked-host",
-            entities=(f"hosts/{other}",),
+            entities=(f"hosts/{remote_host}",),
             text=(
-                f"Host '{other}' is assumed to protect its own IP stack. The protection could not be "
+                f"Host '{remote_host}' is assumed to protect its own IP stack. The protection could not be "
                 f"checked: {reason}."
             ),
         )
-        for other, reason in sorted(reasons.items())
+        for remote_host, reason in sorted(reasons.items())
     )
     return SiteProtections(tuple(views), unread)

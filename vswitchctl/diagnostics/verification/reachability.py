@@ -1,4 +1,4 @@
-"""Pairs of endpoints, their addresses, and what a probe observed between them. Pure."""
+"""Define the types and helpers that the reachability probes share."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Literal
 from vswitchctl.model.topology import Interface
 
 Pair = tuple[str, str]
-"""Two endpoints, the sender first; e.g. ('web1:eth0', 'web2:eth0')."""
+"""A `Pair` names a sending and a receiving endpoint, such as ('web1:eth0', 'web2:eth0')."""
 
 Family = Literal[4, 6]
 
 
 @dataclass(frozen=True, slots=True)
 class Observations:
-    """heard: (sender, receiver) of an Ethernet frame."""
+    """The result of an Ethernet probe. `heard` has the sender and the receiver of each received frame."""
 
     heard: frozenset[Pair]
 
 
 def first_addresses(interface: Interface) -> dict[Family, str]:
-    """The first address of each IP version, without its prefix length."""
+    """Return an interface's first address of each IP version, without the prefix length."""
     addresses: dict[Family, str] = {}
     for text in interface.ip:
         address = ipaddress.ip_interface(text).ip

@@ -1,4 +1,4 @@
-"""Choose the packets that verify a matrix: all, or where these are too many, a sample of each class. Pure."""
+"""Choose the packets that a verification traces: all packets, or a sample if there are too many."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
-"""The hosts themselves send no such packet to the other, so there is nothing to trace."""
+"""Verdicts with these reasons are not traced, because the endpoint never sends the packet to its peer."""
 
 
 class SampledPacket(NamedTuple):
-    """traffic: its number in the matrix."""
+    """A packet to trace. `traffic` is an index into `ExpectedMatrix.traffic`."""
 
     source: str
     to: str
@@ -23,7 +23,11 @@ class SampledPacket(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """of: how many there are. words: how they were chosen, '' where all were."""
+    """The packets that were chosen for a verification.
+
+    `of` is the number of packets before sampling. `words` describes the sampling method, and is empty if all
+    packets were chosen.
+    """
 
     questions: tuple[SampledPacket, ...]
     of: int
@@ -31,28 +35,30 @@ class Sample:
 
 
 def chosen(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int) -> Sample:
-    """All questions between these endpoints; beyond `limit` one pair for each two classes and bridges.
+    """Choose at most `limit` packets to trace between the sources and the targets.
 
-    Where even these are too many, every n-th of them. Deterministic.
+    If there are too many packets, the endpoints are grouped by policy and bridge, and one endpoint pair
+    represents each pair of groups. If there are still too many packets, every n-th packet is chosen. The
+    choice is deterministic.
     """
-    every = _count(implied, sources, targets)
-    if every <= limit:
+    total = _count(implied, sources, targets)
+    if total <= limit:
         pairs = ((a, b) for a in sources for b in targets)
-        return Sample(tuple(_questions(implied, pairs)), every)
-    firsts = list(_questions(implied, _representatives(implied, sources, targets)))
-    words = (
+        return Sample(tuple(_questions(implied, pairs)), total)
+    packets = list(_questions(implied, _representatives(implied, sources, targets)))
+    description = (
         "endpoints are grouped by policy and bridge, and one endpoint pair is tested from each group to "
         "each group"
     )
-    if len(firsts) > limit:
-        step = -(-len(firsts) // limit)
+    if len(packets) > limit:
+        step = -(-len(packets) // limit)
         thinned = (
-            f"there are too many packets to test ({len(firsts)} packets), so only 1 of every {step} packets "
+            f"there are too many packets to test ({len(packets)} packets), so only 1 of every {step} packets "
             "is tested"
         )
-        words = f"{words}; {thinned}"
-        firsts = firsts[::step]
-    return Sample(tuple(firsts), every, words)
+        description = f"{description}; {thinned}"
+        packets = packets[::step]
+    return Sample(tuple(packets), total, description)
 
 
 def _asked(verdicts: Sequence[Verdict]) -> list[int]:
@@ -60,27 +66,29 @@ def _asked(verdicts: Sequence[Verdict]) -> list[int]:
 
 
 def _count(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]) -> int:
-    """Number of questions, by class, without a look at each pair."""
+    """Count the packets of a full verification from the class sizes, without visiting each pair."""
     groups: list[dict[tuple[int, str], int]] = [{}, {}]
-    for found, ends in zip(groups, (sources, targets), strict=True):
+    for node_counts, ends in zip(groups, (sources, targets), strict=True):
         for end in ends:
             key = implied.class_of[end], implied.endpoints[end].node
-            found[key] = found.get(key, 0) + 1
+            node_counts[key] = node_counts.get(key, 0) + 1
     by_class: list[dict[int, int]] = [{}, {}]
-    for counted, found in zip(by_class, groups, strict=True):
-        for (number, _), some in found.items():
-            counted[number] = counted.get(number, 0) + some
-    own: dict[tuple[int, int], int] = {}
+    for class_counts, node_counts in zip(by_class, groups, strict=True):
+        for (number, _), count in node_counts.items():
+            class_counts[number] = class_counts.get(number, 0) + count
+    same_node_pairs: dict[tuple[int, int], int] = {}
     nodes: dict[str, list[tuple[int, int]]] = {}
-    for (number, node), some in groups[1].items():
-        nodes.setdefault(node, []).append((number, some))
-    for (number, node), some in groups[0].items():
-        for other, more in nodes.get(node, ()):
-            own[number, other] = own.get((number, other), 0) + some * more
+    for (number, node), count in groups[1].items():
+        nodes.setdefault(node, []).append((number, count))
+    for (number, node), count in groups[0].items():
+        for target_class, target_count in nodes.get(node, ()):
+            same_node_pairs[number, target_class] = (
+                same_node_pairs.get((number, target_class), 0) + count * target_count
+            )
     return sum(
-        (some * more - own.get((a, b), 0)) * len(_asked(implied.of_classes(a, b) or ()))
-        for a, some in by_class[0].items()
-        for b, more in by_class[1].items()
+        (count * target_count - same_node_pairs.get((a, b), 0)) * len(_asked(implied.of_classes(a, b) or ()))
+        for a, count in by_class[0].items()
+        for b, target_count in by_class[1].items()
     )
 
 
@@ -92,7 +100,7 @@ def _questions(implied: ExpectedMatrix, pairs: Iterator[tuple[str, str]]) -> Ite
 
 
 def by_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> list[list[PlacedEndpoint]]:
-    """The endpoints in classes of (policy, switch)."""
+    """Group the endpoints that have the same policy and the same switch."""
     groups: dict[tuple[int, str], list[PlacedEndpoint]] = {}
     for end in ends:
         endpoint = implied.endpoints[end]
@@ -103,12 +111,15 @@ def by_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> list[list[PlacedE
 def _representatives(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """The first two endpoints of different hosts, for each pair of classes."""
+    """Yield one endpoint pair for each combination of a source group and a target group.
+
+    The endpoints are grouped by policy and switch. The two endpoints of a pair belong to different nodes.
+    """
     targets_by_bridge = by_bridge(implied, targets)
     for group in by_bridge(implied, sources):
-        for target_bridge in targets_by_bridge:
+        for target_group in targets_by_bridge:
             pair = next(
-                ((a.end, b.end) for a in group[:2] for b in target_bridge[:3] if a.node != b.node), None
+                ((a.end, b.end) for a in group[:2] for b in target_group[:3] if a.node != b.node), None
             )
             if pair is not None:
                 yield pair

@@ -1,4 +1,4 @@
-"""API views of a reachability matrix. Pure."""
+"""Build the API views of a reachability matrix."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsVie
 
 
 class UnmetExpectation(NamedTuple):
-    """expected: whether `expect` says that they exchange packets. traffic: the kind that shows otherwise."""
+    """A pair of endpoints whose reachability contradicts the `expect` key of the topology.
+
+    `expected` is true if `expect` says that the endpoints can communicate. `traffic` is the index of the kind
+    of traffic that shows the contradiction.
+    """
 
     source: str
     to: str
@@ -27,37 +31,42 @@ class UnmetExpectation(NamedTuple):
 
 
 def surprises(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
-    """Pairs that contradict `expect`; none where the document has none.
+    """Yield the pairs of endpoints that contradict the topology's `expect` key, if the key is set.
 
-    Pairs in a group exchange packets of some kind in every IP version that both have, without one frames;
-    no other pair exchanges any, but by address translation to an outer network.
+    Two endpoints in the same `reachable` group must exchange some traffic in every IP version that both have.
+    If the endpoints share no IP version, they must exchange Ethernet frames. Other pairs must exchange no
+    traffic, except through NAT to an outer network.
     """
     expect = implied.topology.expect
     if expect is None:
         return
-    wanted = {pair for group in expect.reachable for pair in permutations(group, 2)}
+    expected_pairs = {pair for group in expect.reachable for pair in permutations(group, 2)}
     verdicts: dict[tuple[int, int], tuple[int | None, int | None]] = {}
     for a, b in implied.pairs():
         if implied.leaves(a, b):
-            continue  # one way, by address translation
+            continue  # `expect` does not cover one-way access through NAT.
         classes = implied.class_of[a], implied.class_of[b]
         if classes not in verdicts:
             verdicts[classes] = _against(implied, implied.verdicts(a, b))
         missing, leaked = verdicts[classes]
-        shown = missing if (a, b) in wanted else leaked
-        if shown is not None:
-            yield UnmetExpectation(a, b, (a, b) in wanted, shown)
+        traffic_index = missing if (a, b) in expected_pairs else leaked
+        if traffic_index is not None:
+            yield UnmetExpectation(a, b, (a, b) in expected_pairs, traffic_index)
 
 
 def _against(implied: ExpectedMatrix, verdicts: Sequence[Verdict]) -> tuple[int | None, int | None]:
-    """The kind of traffic that disproves that a pair is connected, and the one that proves it."""
+    """Return the indexes of one blocked and one allowed kind of traffic for a pair of endpoints.
+
+    The first index is None unless all traffic of a shared IP version is blocked. The second index is None if
+    no traffic is allowed.
+    """
     reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
     versions: dict[int, list[int]] = {}
     for number, (traffic, verdict) in enumerate(zip(implied.traffic, verdicts, strict=True)):
         if verdict.why is not Why.ADDRESS:
             versions.setdefault(traffic.version, []).append(number)
     if len(versions) > 1:
-        versions.pop(0, None)  # frames count between those alone that have no IP version in common
+        versions.pop(0, None)  # Plain Ethernet frames count only if the endpoints share no IP version.
     for numbers in versions.values():
         if not any(verdicts[number].reaches for number in numbers):
             return numbers[0], reached
@@ -68,14 +77,17 @@ UNCONNECTED = frozenset({Why.TENANT, Why.ADDRESS})
 
 
 def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
-    """'file:line' of a rule where that is known, else of its entity."""
+    """Return the 'file:line' of a rule. If that line is unknown, return the line of the entity."""
     return stored.sources.get(f"{entity}/{rule}") or stored.sources.get(entity)
 
 
 def matrix_views(
     stored: Stored, implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
-    """Groups, cells and kinds of traffic. Cells of tenants that no router connects are left out."""
+    """Return the views of a matrix's endpoint groups, cells and kinds of traffic.
+
+    The cells between tenants that no router connects are omitted.
+    """
     shown = {*sources, *targets}
     members = [
         tuple(endpoint.end for endpoint in group.members if endpoint.end in shown)
@@ -122,7 +134,7 @@ def _cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]) -> I
 def decided_by(
     stored: Stored, implied: ExpectedMatrix, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
-    """The reason in words, and its line in the file."""
+    """Return the explanation of a verdict, and the 'file:line' of the declaration that caused it."""
     source, to = implied.endpoints[pair[0]], implied.endpoints[pair[1]]
     entity = deciding_entity(verdict, source, to)
     return in_words(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
@@ -131,17 +143,20 @@ def decided_by(
 def expectation_views(
     stored: Stored, implied: ExpectedMatrix, sources: Collection[str], targets: Collection[str]
 ) -> Iterator[DifferenceView]:
-    """Where `expect` says otherwise than the rest of the document, which knows no members."""
+    """Yield a difference for each endpoint pair for which `expect` contradicts the rest of the file.
+
+    VMs that joined a network through libvirt are ignored, because the file does not declare them.
+    """
     declared = stored.declared.endpoints().keys()
-    for surprise in surprises(implied):
-        if surprise.source in declared & sources and surprise.to in declared & targets:
-            pair = surprise.source, surprise.to
-            verdict = implied.verdicts(*pair)[surprise.traffic]
+    for unmet in surprises(implied):
+        if unmet.source in declared & sources and unmet.to in declared & targets:
+            pair = unmet.source, unmet.to
+            verdict = implied.verdicts(*pair)[unmet.traffic]
             reason, line = decided_by(stored, implied, pair, verdict)
             yield DifferenceView(
-                source=surprise.source,
-                to=surprise.to,
-                traffic=implied.traffic[surprise.traffic].text,
+                source=unmet.source,
+                to=unmet.to,
+                traffic=implied.traffic[unmet.traffic].text,
                 expected=verdict.reaches,
                 reason=reason,
                 line=line,
@@ -150,6 +165,6 @@ def expectation_views(
                     "according to the key `expect` in the topology, the source must be able to reach the "
                     "destination"
                 )
-                if surprise.expected
+                if unmet.expected
                 else "the topology's key `expect` says that the two endpoints exchange no traffic",
             )
