@@ -1,4 +1,4 @@
-"""The kernel's network namespaces, Linux bridges and veth pairs, by rtnetlink."""
+"""Manage the kernel's network namespaces, Linux bridges and veth pairs through rtnetlink."""
 
 from vswitchctl.drivers.netlink.driver import NetlinkDriver
 

@@ -1,4 +1,4 @@
-"""Set the IP addresses of an owned device: add those missing, delete stale ones."""
+"""Set the IP addresses of a device by adding the missing addresses and deleting the stale addresses."""
 
 from __future__ import annotations
 
@@ -18,19 +18,26 @@ def set_addresses(
     *,
     routed: bool = True,
 ) -> None:
-    """Add before deleting: with its last address a device loses all its routes, foreign ones too.
+    """Add requests to `batch` that change a device's IP addresses from `present` to `wanted`.
 
-    routed: the kernel adds the connected routes of the subnets (no IFA_F_NOPREFIXROUTE).
+    New addresses are added before old addresses are deleted. A device that loses its last address also loses
+    all its routes, including the routes of other programs.
+
+    If `routed` is true, the kernel adds a connected route for each subnet (IFA_F_NOPREFIXROUTE is not set).
     """
     stale, new = present - wanted, wanted - present
-    # Except for IPv6, where a device has an address only once, whatever its prefix length.
-    hosts = {text.partition("/")[0] for text in new}
-    first = {text for text in stale if ":" in text and text.partition("/")[0] in hosts}
+    # A device cannot have the same IPv6 address with two prefix lengths. If only the prefix length changes,
+    # the old address must be deleted first.
+    new_ips = {address.partition("/")[0] for address in new}
+    delete_first = {address for address in stale if ":" in address and address.partition("/")[0] in new_ips}
     if stale:
         batch.add(change, message.promote_secondaries(index))
-    for add, texts in ((False, first), (True, new), (False, stale - first)):
-        for text in sorted(texts):
+    for add, addresses in ((False, delete_first), (True, new), (False, stale - delete_first)):
+        for address in sorted(addresses):
             tolerated = () if add else (errno.EADDRNOTAVAIL,)
             batch.add(
-                change, message.address(index, text, add=add, routed=routed), tolerated, f"address {text}"
+                change,
+                message.address(index, address, add=add, routed=routed),
+                tolerated,
+                f"address {address}",
             )

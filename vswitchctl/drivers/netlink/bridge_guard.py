@@ -1,12 +1,14 @@
-"""nftables table that isolates plugged TAPs from Linux bridges, also while the daemon is down.
+"""Manage the nftables table that isolates the TAP devices of VMs from Linux bridges.
 
-When libvirtd starts, it puts the TAP of each running domain back into the Linux bridge of its XML
-(virDomainNetNotifyActualDevice in its src/conf/domain_conf.c). VMs of different tenants with the same bridge
-in their XML would then share a segment until the daemon takes them out again. Plugged TAPs are in a device
-group, and the table drops frames that enter a bridge from that group, or leave to it.
+When libvirtd starts, it puts the TAP device of each running VM back into the Linux bridge that the domain XML
+names (virDomainNetNotifyActualDevice in libvirt's src/conf/domain_conf.c). VMs of different tenants could
+then share a segment until the daemon removes their TAP devices from that bridge.
 
-pyroute2 encodes the messages, but its class NFTables cannot send them. NFTables puts each command into its
-own transaction, and its `commit` for several messages does not report errors.
+To prevent this, the TAP devices that are attached to Open vSwitch belong to a device group. The table drops
+all frames between that group and a Linux bridge, even while the daemon is stopped.
+
+pyroute2 encodes the messages, but its class NFTables cannot send them. NFTables puts each command into a
+separate transaction, and its `commit` for several messages does not report errors.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 )
 
 PLUGGED: Final = 0x76000003
-"""The device group (IFLA_GROUP) of TAPs that are ports of our switch, and of no Linux bridge."""
+"""This device group (IFLA_GROUP) holds the TAP devices that vswitchctl has attached to Open vSwitch."""
 
 TABLE: Final = "vswitchctl"
 
@@ -40,11 +42,13 @@ _CHANGE_FLAGS: Final = NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND
 
 
 def guard() -> bool:
-    """Create the table if it is missing, and return whether it was missing.
+    """Create the nftables table if it is missing, and return whether it was missing.
 
-    Raises OSError, for example if the kernel has no nftables for bridges.
+    Raises OSError, for example if the kernel does not support nftables for bridges.
     """
-    if is_guarded():  # A change costs an RCU grace period in the kernel, which would delay starting VMs.
+    # Avoid rewriting the table. Each nftables change waits for an RCU grace period in the kernel, which would
+    # delay the start of VMs.
+    if is_guarded():
         return False
     _commit(
         *_delete_table(),
@@ -58,12 +62,12 @@ def guard() -> bool:
 
 
 def unguard() -> None:
-    """Delete the table if it exists. Raises OSError."""
+    """Delete the nftables table if it exists. Raises OSError."""
     _commit(*_delete_table())
 
 
 def is_guarded() -> bool:
-    """Check whether the table exists. Raises OSError."""
+    """Check whether the nftables table exists. Raises OSError."""
     return _send(_table_request(nft.NFT_MSG_GETTABLE, flags=0)) is None
 
 
@@ -88,7 +92,7 @@ def _add_chain(name: str, hook: int) -> bytes:
 
 
 def _add_drop_rule(chain: str, group_key: int) -> bytes:
-    """Return the request for a rule that drops a frame if its input or output device is in PLUGGED."""
+    """Return the request for a rule that drops frames from or to the device group PLUGGED."""
     group = nested(NFTA_DATA_VALUE=PLUGGED.to_bytes(4, sys.byteorder))
     expressions = [
         genex("meta", {"dreg": nft.Regs.NFT_REG_1, "key": group_key}),

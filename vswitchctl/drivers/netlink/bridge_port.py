@@ -1,4 +1,4 @@
-"""Linux bridge port settings: port isolation and VLANs (linux/if_link.h, linux/if_bridge.h)."""
+"""Encode the isolation and VLAN settings of Linux bridge ports (linux/if_link.h, linux/if_bridge.h)."""
 
 from __future__ import annotations
 
@@ -16,11 +16,17 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 from vswitchctl.model.state.bridge_port import ISOLATED, PortVlan, port_vlans
 
 DEFAULT_VLAN: Final = 1
-"""The VLAN that the kernel gives each port that joins a bridge; libvirt removes it where it sets others."""
+"""The kernel adds each new bridge port to this VLAN.
+
+libvirt removes the port from this VLAN if it configures other VLANs.
+"""
 
 
 def port_settings(index: int, words: str) -> Iterator[tuple[bytes, str]]:
-    """Requests that restore a port's settings, each with what it sets. words: as in `model.bridge_port`."""
+    """Yield the requests that restore a bridge port's settings, each with a label for error messages.
+
+    `words` holds the settings in the text format that the function `port_vlans` parses.
+    """
     if ISOLATED in words.split():
         yield (
             _request(rtnl.RTM_SETLINK, index, IFLA_PROTINFO=nested(IFLA_BRPORT_ISOLATED=1)),

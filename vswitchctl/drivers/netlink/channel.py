@@ -1,4 +1,4 @@
-"""One netlink socket in one network namespace: many requests in one write, acknowledgements read after it."""
+"""Send batches of netlink requests to one network namespace, and receive its replies and events."""
 
 from __future__ import annotations
 
@@ -17,19 +17,24 @@ from vswitchctl.errors import ApplyError
 from vswitchctl.time_scale import scaled
 
 SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
-"""netlink(7)."""
+"""These socket options are described in netlink(7)."""
 
 BATCH = 32768
-"""Bytes of requests per write: less than the send buffer the kernel gives (net.core.wmem_default)."""
+"""One write contains at most this many bytes of requests.
+
+The value is smaller than the kernel's default send buffer (net.core.wmem_default).
+"""
 
 BUFFER = 32 << 20
-"""Bytes of receive buffer, for all acknowledgements of a batch or a burst of events. It is a limit: memory is
-used only by messages that wait."""
+"""This is the size of a socket's receive buffer, in bytes.
+
+The buffer must hold all acknowledgements of a batch, or a burst of events. Only queued messages use memory.
+"""
 
 RECEIVE = 65536
 
 TIMEOUT = scaled(10.0)
-"""Seconds to wait for the kernel's answer."""
+"""A request fails if the kernel does not reply within this many seconds."""
 
 DEVICE_EVENTS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
 ROOT_EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_TC
@@ -38,16 +43,18 @@ EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
 
 def _socket(groups: int, protocol: int) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
-    sock.setsockopt(socket.SOL_SOCKET, 33, BUFFER)  # SO_RCVBUFFORCE, asm-generic/socket.h
+    sock.setsockopt(socket.SOL_SOCKET, 33, BUFFER)  # Option 33 is SO_RCVBUFFORCE (asm-generic/socket.h).
     sock.bind((0, groups))
     return sock
 
 
 class Channel:
-    """Requests and events of the calling thread's network namespace. Not thread-safe.
+    """Holds two netlink sockets of a network namespace: a request socket and an event socket.
 
-    nsid: the namespace's id in the driver's namespace, None where it has none. identity: distinguishes it
-    from a later namespace of the same name.
+    A channel belongs to the namespace of the thread that creates it. The class is not thread-safe.
+
+    `nsid` is the ID that the driver's namespace has assigned to this namespace, or None. `identity`
+    distinguishes this namespace from a later namespace with the same name.
     """
 
     nsid: int | None = None
@@ -64,12 +71,19 @@ class Channel:
 
     @classmethod
     def inside(cls, descriptor: int) -> Channel:
-        """A channel to the namespace of a descriptor; call this in `run_in_thread`. Raises OSError."""
+        """Enter the namespace that a file descriptor refers to, and open a channel there.
+
+        The calling thread stays in that namespace, so call this method through `run_in_thread`. Raises
+        OSError.
+        """
         setns(descriptor)
         return cls(EVENTS)
 
     def subscribe(self) -> None:
-        """Receive events from now on, where the channel was made without: read the namespace after it."""
+        """Start receiving events on a channel that was opened without a subscription.
+
+        Earlier events are not delivered, so read the state of the namespace after this call.
+        """
         (port, _) = self.events.getsockname()
         self.events.bind((port, EVENTS))
 
@@ -78,56 +92,59 @@ class Channel:
         self._requests.close()
 
     def fileno(self) -> int:
-        """A socket of this namespace, for ioctls."""
+        """Return the file descriptor of a socket in this namespace, for use with ioctl(2)."""
         return self._requests.fileno()
 
     def index(self, device: str) -> int:
-        """The device's ifindex. Raises OSError where there is none."""
+        """Return the ifindex of a device. Raises OSError if the device does not exist."""
         return kernel.interface_index(self.fileno(), device)
 
     def run(self, requests: Sequence[bytes]) -> list[OSError | None]:
-        """Send requests and return the kernel's answer to each, in order. Raises ApplyError on a timeout."""
-        answers: list[OSError | None] = []
+        """Send the requests, and return an error or None for each request, in order.
+
+        Raises ApplyError if the kernel does not reply in time.
+        """
+        replies: list[OSError | None] = []
         start = 0
         while start < len(requests):
             size, stop = 0, start
             while stop < len(requests) and (stop == start or size + len(requests[stop]) <= BATCH):
                 size += len(requests[stop]) + 3 & ~3
                 stop += 1
-            answers += self._batch(requests[start:stop])
+            replies += self._batch(requests[start:stop])
             start = stop
-        return answers
+        return replies
 
     def _batch(self, requests: Sequence[bytes]) -> list[OSError | None]:
         first = self._sequence + 1
         self._sequence += len(requests)
         self._send(requests, first)
-        answers: dict[int, OSError | None] = {}
-        while len(answers) < len(requests):
+        replies: dict[int, OSError | None] = {}
+        while len(replies) < len(requests):
             for kind, flags, sequence, body in messages(self._receive()):
                 if kind == NLMSG_ERROR and sequence >= first:
-                    answers[sequence] = parse_error(flags, body)
-        return [answers[sequence] for sequence in range(first, first + len(requests))]
+                    replies[sequence] = parse_error(flags, body)
+        return [replies[sequence] for sequence in range(first, first + len(requests))]
 
     def ask(self, request: bytes) -> bytes:
-        """Send one request and return the body of the answer. Raises OSError where refused."""
+        """Send one request and return the body of the reply. Raises OSError if the kernel refuses."""
         self._sequence += 1
         self._send([request], self._sequence)
-        answer = b""
+        reply = b""
         while True:
             for kind, flags, sequence, body in messages(self._receive()):
                 if sequence != self._sequence:
                     continue
                 if kind != NLMSG_ERROR:
-                    answer = body
+                    reply = body
                     continue
                 error = parse_error(flags, body)
                 if error is not None:
                     raise error
-                return answer
+                return reply
 
     def dump(self, kind: int) -> list[bytes]:
-        """The message bodies of all links, addresses, routes or qdiscs. Raises ApplyError."""
+        """List all links, addresses, routes or qdiscs, and return the message bodies. Raises ApplyError."""
         return self.dump_by(dump(kind))
 
     def dump_by(self, request: bytes) -> list[bytes]:
@@ -138,19 +155,22 @@ class Channel:
                 return bodies
 
     def _dump(self, request: bytes) -> tuple[list[bytes], bool]:
-        """(bodies, whether a change interrupted the dump, so that some may be missing or duplicate)."""
+        """Run one dump, and return the message bodies and whether a change interrupted the dump.
+
+        An interrupted dump may omit or repeat entries.
+        """
         self._sequence += 1
         self._send([request], self._sequence)
         bodies: list[bytes] = []
         interrupted = False
         while True:
-            for answer, flags, sequence, body in messages(self._receive()):
+            for kind, flags, sequence, body in messages(self._receive()):
                 if sequence != self._sequence:
                     continue
                 interrupted |= bool(flags & NLM_F_DUMP_INTR)
-                if answer == NLMSG_DONE:
+                if kind == NLMSG_DONE:
                     return bodies, interrupted
-                error = parse_error(flags, body) if answer == NLMSG_ERROR else None
+                error = parse_error(flags, body) if kind == NLMSG_ERROR else None
                 if error is not None:
                     raise ApplyError(f"the kernel refused to list its network devices: {error.strerror}")
                 bodies.append(body)
@@ -179,7 +199,10 @@ class Channel:
             ) from error
 
     def drain(self, look: Callable[[int, bytes], None]) -> bool:
-        """Call `look` with (type, body) of each waiting event; True where the kernel had to drop some."""
+        """Pass the type and body of each queued event to the callback `look`.
+
+        Return True if the kernel has dropped events because the receive buffer was full.
+        """
         dropped = False
         while True:
             try:

@@ -25,7 +25,11 @@ INSTRUCTION_BYTES: Final = _SOCK_FILTER.size
 
 
 class Instruction(NamedTuple):
-    """One instruction. A jump continues at the label `then` or `otherwise`, by default at the next line."""
+    """Describes one classic BPF instruction.
+
+    A conditional jump continues at the label `then` if its condition is true, and at the label `otherwise` if
+    not. An empty label means the next instruction.
+    """
 
     opcode: int
     operand: int = 0

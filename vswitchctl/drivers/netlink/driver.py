@@ -1,4 +1,4 @@
-"""rtnetlink driver: a cache of the kernel's state, invalidated by events, and changes to owned devices."""
+"""Read and change network devices through rtnetlink, with a cache that kernel events invalidate."""
 
 from __future__ import annotations
 
@@ -40,33 +40,40 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 DIRECTORY, MOUNTS, WAKE = "/run/netns", "/mounts", "/wake"
-"""Names in the watch of the directory of namespaces, the mount table, and the pipe that wakes the thread: no
-namespace can have a name with a slash."""
+"""These are the epoll source names of the namespace directory, the mount table and the wake-up pipe.
+
+Each name contains a slash, so it cannot collide with the name of a namespace.
+"""
 
 NO_NAMESPACE = frozenset({errno.ENOENT, errno.EINVAL})
-"""Errors of open(2) and setns(2) for a name that is gone, or is not that of a network namespace."""
+"""open(2) and setns(2) report these errors if a file is missing or is not a network namespace."""
 
 
 LINK_EVENTS = (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK)
 
 FEW_LINKS = 64
-"""Maximum number of links read one by one: each is a system call, and a dump of hundreds costs as much."""
+"""If more devices than this have changed, the driver dumps all devices instead of reading each device.
+
+Each single read is a system call, and this many reads cost as much as a dump of hundreds of devices.
+"""
 
 GOING_SECONDS = scaled(0.3)
-"""How long an owned name without its namespace counts as being deleted by another process."""
+"""The driver waits this many seconds for another process to finish deleting an unmounted namespace."""
 
 BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon will retry the change"
 
 
 class NetlinkDriver:
-    """Reads and changes named namespaces, and the links of the network namespace that it is created in.
+    """Reads and changes named network namespaces, and the devices in the driver's own namespace.
 
-    An owned namespace has our mark on its loopback, and an id in the driver's network namespace: other
-    daemons on the machine, in namespaces of their own, share the directory of names. An owned link has its
-    own mark. New objects are marked before they could count as foreign, also after a crash.
+    The driver owns a namespace if the namespace has an ownership mark on its loopback device and an ID (nsid)
+    in the driver's namespace. The ID is needed because daemons in other namespaces share /run/netns. Each
+    device of the driver has a separate ownership mark. New objects are marked early, so even a crash cannot
+    make them look like objects of another program.
 
-    `read` queries only namespaces that had an event. on_change() is called from a thread of the driver after
-    each event, except those between an `apply` and the `read` after it; it must do no I/O. Thread-safe.
+    `read` queries only the namespaces that have had an event. A thread of the driver calls `on_change` after
+    each event, except for events between an `apply` and the following `read`. The callback must not do any
+    I/O. The class is thread-safe.
     """
 
     def __init__(self, on_change: Callable[[], None] | None = None) -> None:
@@ -98,7 +105,7 @@ class NetlinkDriver:
         self._thread.start()
 
     def close(self) -> None:
-        """End the watch and close every socket. Idempotent."""
+        """Stop the event thread and close every socket. A second call does nothing."""
         with self._lock:
             if self._closing:
                 return
@@ -116,14 +123,16 @@ class NetlinkDriver:
             os.close(self._wake_write)
 
     def read(self) -> ObservedNetlink:
-        """The kernel's state; the same object as last time where nothing changed. Raises ApplyError.
+        """Return the current state of the kernel's namespaces and devices. Raises ApplyError.
 
-        An owned veth pair is `broken` if an end is missing, down, or carries no mark.
+        If nothing has changed, the result is the same object as in the previous call. A veth pair is listed
+        as `broken` if one of its interfaces is missing, is down or has no ownership mark.
         """
         with self._lock:
             self._take_events()
             if self._news:
-                # These events are consumed here, so the thread has to be woken to call on_change.
+                # This call has consumed the pending events, so wake the event thread to make it call
+                # `on_change`.
                 self._wake()
             if self._dirty or self._dirty_links or self._outdated or self._observed is None:
                 self._refresh()
@@ -134,17 +143,20 @@ class NetlinkDriver:
     def apply(
         self, changes: Sequence[Change], progress: Callable[[int], None] | None = None
     ) -> list[Failure]:
-        """Make additions and changes, or removals: not both in one call. Touches only owned objects.
+        """Apply changes to the objects that vswitchctl manages, and return the failures.
 
-        Idempotent: what exists as desired is kept, owned objects in the way are deleted. progress is called
-        with the number of further changes done. Raises ApplyError where the kernel does not answer, in which
-        case any part may have been applied: read again.
+        One call must contain either only removals, or only additions and updates. Objects that are already
+        correct are kept, and conflicting objects of vswitchctl are deleted. The callback `progress` receives
+        the number of changes completed since its previous call.
+
+        Raises ApplyError if the kernel does not reply. Some changes may have been applied in that case, so
+        the caller must read the state again.
         """
         removal = bool(changes) and changes[0].action is Action.REMOVE
         with self._lock:
             self._look_again(changes)
             self.read()
-            changes, early = self._part_early(changes)
+            changes, postponed = self._part_early(changes)
             open_channels = set(self._host.channels)
             work = (Remover if removal else Writer)(self._host, self._filters, progress or (lambda _: None))
             try:
@@ -157,7 +169,7 @@ class NetlinkDriver:
                     self._forget(name)
                 self._host.dropped.clear()
                 self._touched(changes, work.touched)
-            return [*early, *work.failures()]
+            return [*postponed, *work.failures()]
 
     def repair_filters(self, foreign: ForeignDevices) -> Repair:
         """Give each device the filter that protects the host's IP stack. Raises ApplyError."""
@@ -194,14 +206,14 @@ class NetlinkDriver:
         return filters.ours is not None and not filters.others
 
     def uses(self, names: Collection[str]) -> dict[str, DeviceUse]:
-        """How the host itself uses these devices of the root namespace, read uncached. Raises ApplyError."""
+        """Read how the host itself uses the named devices, bypassing the cache. Raises ApplyError."""
         with self._lock:
             return device_uses(self._host.channels[ROOT], names)
 
     def qdiscs(self) -> dict[str, str]:
-        """Devices in the root namespace with a configured egress qdisc -> its kind, read uncached.
+        """Return the kind of each configured egress qdisc in the root namespace, by device name.
 
-        Raises ApplyError.
+        The qdiscs are read from the kernel on every call. Raises ApplyError.
         """
         with self._lock:
             self.read()
@@ -210,10 +222,8 @@ class NetlinkDriver:
             return {links[index].name: kind for index, kind in qdiscs.items() if index in links}
 
     def speeds(self, names: Collection[str]) -> dict[str, int]:
-        """Device -> link speed in bit/s, without devices that report none."""
+        """Return the link speed in bit/s of each named device that reports a speed."""
         return link_speeds(names)
-
-    # -- events ------------------------------------------------------------------------------------------
 
     def _follow(self) -> None:
         while True:
@@ -223,28 +233,34 @@ class NetlinkDriver:
                     return
                 self._asleep()
                 self._take_events(ready)
-                news, self._news = self._news, False
-            if news:
+                must_notify, self._news = self._news, False
+            if must_notify:
                 self._on_change()
 
     def _wake(self) -> None:
         try:
             os.write(self._wake_write, b".")
         except BlockingIOError:
-            return  # the pipe is full, so the thread wakes up anyway
+            return  # The pipe is full, so the event thread will wake up anyway.
 
     def _asleep(self) -> None:
-        """Empty the wake-up pipe: only in the thread itself, or another would consume its wake-up."""
+        """Empty the wake-up pipe.
+
+        Only the event thread may call this method. Otherwise the event thread could miss a wake-up.
+        """
         try:
             os.read(self._wake_read, 4096)
         except BlockingIOError:
             return
 
     def _take_events(self, ready: Collection[str] = ()) -> None:
-        """Mark what the waiting events make dirty, and discard them. Events on what is dirty are no news.
+        """Consume the queued events, and mark the affected parts of the cache as dirty.
 
-        ready: what the thread was woken for, as the mount table reports a change only once for each
-        descriptor. `read` has its own descriptor, since it may run before the thread has the lock.
+        An event does not trigger `on_change` if its part of the cache is already dirty.
+
+        `ready` names the sources that woke the event thread. They must be passed in because the mount table
+        reports a change only once per file descriptor. `read` polls the mount table through a second
+        descriptor, because `read` may run before the event thread gets the lock.
         """
         changed = {MOUNTS} if self._mounts_read.changed() else set()
         for name in self._watch.ready(0) | changed | set(ready):
@@ -289,7 +305,10 @@ class NetlinkDriver:
         self._dirty.add(name)
 
     def _touched(self, changes: Sequence[Change], namespaces: set[str]) -> None:
-        """Mark what an apply changed as dirty: only the links where all changes are of TAPs."""
+        """Invalidate the parts of the cache that `apply` has changed.
+
+        If all changes concern TAP devices, only those devices are invalidated, not whole namespaces.
+        """
         links = self._host.contents[ROOT].links
         if all(change.kind is Kind.TAP and change.key in links for change in changes):
             self._dirty_links |= {links[change.key].index for change in changes}
@@ -297,47 +316,62 @@ class NetlinkDriver:
             self._dirty |= namespaces | {DIRECTORY}
 
     def _names_changed(self) -> None:
-        for name, went in self._directory.names():
+        for name, deleted in self._directory.names():
             self._mark(DIRECTORY)
-            if went:
+            if deleted:
                 # An open socket would keep the deleted namespace alive.
                 self._forget(name)
                 self._going.pop(name, None)
 
     def _mounts_changed(self) -> None:
-        """Find mounted and unmounted namespaces: a name's file precedes the mount, and may outlive it."""
+        """Detect namespaces that have been mounted or unmounted under /run/netns.
+
+        Watching the directory is not enough, because a namespace's file exists before the mount and may
+        remain after the unmount.
+        """
         mounted = {
             name: identity for name, identity in kernel.named_namespaces().items() if identity is not None
         }
-        known = {name: channel.identity for name, channel in self._host.channels.items() if name != ROOT}
-        if mounted != known | self._foreign:
+        open_namespaces = {
+            name: channel.identity for name, channel in self._host.channels.items() if name != ROOT
+        }
+        if mounted != open_namespaces | self._foreign:
             self._mark(DIRECTORY)
-        for name, identity in known.items():
+        for name, identity in open_namespaces.items():
             if mounted.get(name) != identity:
                 self._forget(name)
                 if name not in mounted:
                     self._going[name] = time.monotonic()
 
     def _part_early(self, changes: Sequence[Change]) -> tuple[Sequence[Change], list[Failure]]:
-        """Split off changes to namespaces that another process is deleting, as failures.
+        """Reject the changes to namespaces that another process is still deleting.
 
-        `ip netns del` unmounts and then unlinks; a namespace created between the two would make it fail.
+        Return the remaining changes and the failures. `ip netns del` first unmounts a namespace and then
+        deletes its file. That command would fail if the driver recreated the namespace between the two steps.
         """
         now = time.monotonic()
         self._going = {name: since for name, since in self._going.items() if now - since < GOING_SECONDS}
-        early = {c.key for c in changes if c.kind is Kind.NAMESPACE and c.key in self._going}
-        if not early:
+        being_deleted = {
+            change.key for change in changes if change.kind is Kind.NAMESPACE and change.key in self._going
+        }
+        if not being_deleted:
             return changes, []
-        failures = [Failure(c, BEING_REMOVED.format(c.key)) for c in changes if c.key in early]
-        return [change for change in changes if change.key not in early], failures
+        failures = [
+            Failure(change, BEING_REMOVED.format(change.key))
+            for change in changes
+            if change.key in being_deleted
+        ]
+        return [change for change in changes if change.key not in being_deleted], failures
 
     def _look_again(self, changes: Sequence[Change]) -> None:
-        """Re-read foreign namespaces with wanted names: no event reports that one carries our mark again."""
+        """Make the next read check again whether vswitchctl owns the namespaces in `changes`.
+
+        The driver does not watch the namespaces of other programs, so it gets no event if such a namespace
+        regains the ownership mark.
+        """
         for change in changes:
             if change.kind is Kind.NAMESPACE and self._foreign.pop(str(change.key), None) is not None:
                 self._dirty.add(DIRECTORY)
-
-    # -- reading -----------------------------------------------------------------------------------------
 
     def _register(self, name: str) -> None:
         self._watch.add(self._host.channels[name].events, name)
@@ -366,7 +400,7 @@ class NetlinkDriver:
             raise
 
     def _read_taps(self, indexes: Collection[int]) -> bool:
-        """Read only these devices of the root namespace; False where all of it has to be read."""
+        """Refresh the given TAP devices in the cache. Return False if the whole namespace must be read."""
         if len(indexes) > FEW_LINKS:
             return False
         contents = read_taps(self._host.channels[ROOT], self._host.contents[ROOT], indexes)
@@ -388,13 +422,15 @@ class NetlinkDriver:
         self._host.names[name] = None
 
     def _find_namespaces(self) -> set[str]:
-        """Open new namespaces under /run/netns, close deleted ones, and return the names to read."""
+        """Update the open channels to match /run/netns, and return the names of the new namespaces."""
         named = kernel.named_namespaces()
         channels = self._host.channels
         for name in channels.keys() - {ROOT}:
             if named.get(name) != channels[name].identity:
                 self._forget(name)
-        self._foreign = {name: known for name, known in self._foreign.items() if named.get(name) == known}
+        self._foreign = {
+            name: identity for name, identity in self._foreign.items() if named.get(name) == identity
+        }
         self._host.names.clear()
         self._host.names.update(dict.fromkeys(self._foreign))
         for name in (name for name, identity in named.items() if identity is None):
@@ -411,7 +447,10 @@ class NetlinkDriver:
         return set(new)
 
     def _open(self, new: dict[str, tuple[int, int]]) -> None:
-        """Open channels to new namespaces; run in a thread of its own, since setns(2) moves the thread."""
+        """Open a channel to each new namespace.
+
+        Call this method in a separate thread, because setns(2) changes the namespace of the calling thread.
+        """
         for name, identity in new.items():
             try:
                 channel = self._enter(name)
@@ -427,7 +466,10 @@ class NetlinkDriver:
             self._register(name)
 
     def _enter(self, name: str) -> Channel | None:
-        """A channel to a namespace, None where it has no id in the driver's own. Raises OSError."""
+        """Enter a named namespace and open a channel there. Raises OSError.
+
+        Return None if the driver's namespace has not assigned an ID (nsid) to that namespace.
+        """
         descriptor = open_namespace(name)
         try:
             nsid = parse_nsid(self._host.channels[ROOT].ask(get_nsid(descriptor)))

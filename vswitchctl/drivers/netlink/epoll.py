@@ -1,4 +1,4 @@
-"""Wait for events of many file descriptors at once (epoll), the mount table among them."""
+"""Wait with epoll for events on many file descriptors, including changes of the mount table."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import select
 from typing import Protocol
 
 READABLE, URGENT = select.EPOLLIN, select.EPOLLPRI
-"""epoll events of a socket with data to read, and of the mount table after a change: proc(5)."""
+"""epoll reports READABLE if a socket has data, and URGENT if the mount table has changed (proc(5))."""
 
 
 class _File(Protocol):
@@ -15,13 +15,13 @@ class _File(Protocol):
 
 
 Source = _File | int
-"""An object with a file descriptor, or the number of one."""
+"""An event source is a file descriptor, or an object with a `fileno` method."""
 
 
 class Mounts:
-    """The mount table of this process: ready, once, after each change.
+    """Detects changes of this process's mount table. Each change is reported only once.
 
-    Inotify does not report a mount on an existing file.
+    The class is needed because inotify does not report a mount on an existing file.
     """
 
     def __init__(self) -> None:
@@ -31,7 +31,7 @@ class Mounts:
         return self._descriptor
 
     def changed(self) -> bool:
-        """Whether it changed since the last call, or since epoll reported the descriptor."""
+        """Return whether the mount table has changed since this method or epoll last reported a change."""
         poll = select.poll()
         poll.register(self._descriptor, select.POLLPRI)
         return bool(poll.poll(0))
@@ -41,27 +41,33 @@ class Mounts:
 
 
 class Watch:
-    """Sources by name. Safe to call while another thread waits."""
+    """Waits for events on named file descriptors. Its methods may be called while another thread waits."""
 
     def __init__(self) -> None:
         self._epoll = select.epoll()
         self._names: dict[int, str] = {}
 
     def add(self, source: Source, name: str, events: int = READABLE) -> None:
-        number = _number(source)
-        self._names[number] = name
-        self._epoll.register(number, events)
+        descriptor = _number(source)
+        self._names[descriptor] = name
+        self._epoll.register(descriptor, events)
 
     def remove(self, source: Source) -> None:
-        """Call this before closing the source, as its number is reused. No error if it was never added."""
-        number = _number(source)
-        if self._names.pop(number, None) is not None:
-            self._epoll.unregister(number)
+        """Stop watching an event source. An unknown source is ignored.
+
+        Call this method before closing the source, because the kernel reuses file descriptor numbers.
+        """
+        descriptor = _number(source)
+        if self._names.pop(descriptor, None) is not None:
+            self._epoll.unregister(descriptor)
 
     def ready(self, timeout: float | None) -> set[str]:
-        """Names of the sources with events. timeout: seconds, None to wait for one."""
+        """Wait for events, and return the names of the sources that have events.
+
+        `timeout` is in seconds. None means that the wait has no limit.
+        """
         events = self._epoll.poll(timeout)
-        return {self._names[number] for number, _ in events if number in self._names}
+        return {self._names[descriptor] for descriptor, _ in events if descriptor in self._names}
 
     def close(self) -> None:
         self._epoll.close()

@@ -1,4 +1,4 @@
-"""MAC tables (FDB) of Linux bridges: learned MAC addresses and their ports."""
+"""Read the learned MAC addresses from the forwarding databases (FDB) of Linux bridges."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 
 
 def learned(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
-    """Linux bridge -> MAC address -> the port that it was learned on, without owned ports."""
+    """Return the port of each learned MAC address, grouped by Linux bridge.
+
+    Addresses on the ports in `owned` are omitted.
+    """
     return call_iproute(lambda iproute: _read_learned(iproute, owned))
 
 

@@ -1,4 +1,4 @@
-"""State shared by the netlink driver and its changes: open channels, cached contents, namespace owners."""
+"""Hold the netlink driver's state: its open sockets, its cache and the owners of namespaces."""
 
 from __future__ import annotations
 
@@ -14,13 +14,17 @@ from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, pa
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """One namespace. links: by device name. addresses: ifindex -> those with our mark.
+    """Holds the cached devices, addresses and routes of one network namespace.
 
-    nsid: its id in the driver's namespace. unchecksummed: ifindexes of owned veth ends without TX offload.
-    forwarding: it forwards IPv4 and IPv6; read only where there is an owned TUN device.
-    but_taps: the same object as long as only TAPs are read again.
-    everyones: ifindex -> all global addresses; given: those of them with our mark. Both are read in the root
-    namespace alone.
+    - `links` maps each device name to the device.
+    - `addresses` maps an ifindex to the addresses that vswitchctl has added.
+    - `nsid` is the ID that the driver's namespace has assigned to this namespace.
+    - `unchecksummed` holds the ifindexes of vswitchctl's veth interfaces without TX checksum offload.
+    - `forwarding` is true if the namespace forwards IPv4 and IPv6. The setting is read only if vswitchctl has
+      a TUN device in the namespace.
+    - `but_taps` is a cache token. It remains the same object as long as only TAP devices are read again.
+    - `everyones` maps an ifindex to all global addresses, and `given` to the global addresses that vswitchctl
+      has added. Both fields are filled only for the root namespace.
     """
 
     links: dict[str, Link] = field(default_factory=dict)
@@ -37,7 +41,7 @@ class Contents:
 
     @property
     def owner(self) -> Owner | None:
-        """The owner of a namespace, by the alias of its loopback device."""
+        """Return the owner of the namespace, which is stored in the alias of the loopback device."""
         loopback = self.by_index.get(LO_INDEX)
         return parse_alias(loopback.alias) if loopback is not None else None
 
@@ -46,16 +50,19 @@ class Contents:
         return LO_INDEX in self.by_index and self.by_index[LO_INDEX].up
 
     def end(self, namespace: str, link: Link) -> VethEnd:
-        """A veth end as a spec. Without a MAC in the root namespace, where the kernel chooses it."""
+        """Convert a veth interface to a `VethEnd`.
+
+        In the root namespace the MAC address is omitted, because the kernel chooses it there.
+        """
         master = self.by_index.get(link.master)
         return VethEnd(
             namespace,
             link.name,
             link.mtu,
             mac=link.mac if namespace != ROOT else None,
-            # Open vSwitch's kernel datapath is a master, too, and is left out.
+            # Report only a Linux bridge as the master, not the kernel datapath of Open vSwitch.
             master=master.name if master is not None and master.kind == "bridge" else None,
-            # In the root namespace an address is the host's own: see `host_addresses.py`.
+            # Addresses in the root namespace belong to the host, and `host_addresses.py` handles them.
             addresses=frozenset() if namespace == ROOT else self.addresses.get(link.index, frozenset()),
             tx_checksum=link.index not in self.unchecksummed,
         )
@@ -63,10 +70,14 @@ class Contents:
 
 @dataclass(slots=True)
 class HostNamespaces:
-    """The driver's own network namespace, as '', and owned named ones.
+    """Holds the state of the root namespace and of the named namespaces that vswitchctl manages.
 
-    names: further names under /run/netns: None for a foreign namespace, an owner where a crash left only the
-    name of an owned one. dropped: namespaces with channels to be closed.
+    The root namespace is the namespace in which the driver runs. Its name is the empty string.
+
+    `names` holds the other entries of /run/netns. The value is None for a namespace of another program. The
+    value is an owner if a crash left a file of vswitchctl without a mounted namespace.
+
+    `dropped` holds the deleted namespaces whose channels must still be closed.
     """
 
     channels: dict[str, Channel] = field(default_factory=dict)
@@ -76,19 +87,22 @@ class HostNamespaces:
     inode: int = field(default_factory=kernel.own_namespace)
 
     def link(self, namespace: str, name: str) -> Link | None:
-        """The device as last read, owned or foreign."""
-        inside = self.contents.get(namespace)
-        return inside.links.get(name) if inside is not None else None
+        """Return the named device from the cache, whether or not vswitchctl manages the device."""
+        contents = self.contents.get(namespace)
+        return contents.links.get(name) if contents is not None else None
 
     def mark(self, owner: Owner) -> str:
-        """The ownership mark in the file beneath a namespace's mount: the owner, and the host's namespace."""
+        """Return the ownership mark that is written into a namespace's file under /run/netns.
+
+        The mark consists of the owner and the inode number of the host's root namespace.
+        """
         return f"{owner.alias} {self.inode}"
 
     def marked(self, name: str) -> Owner | None:
-        """The owner of a name without a namespace; None where it is not of this host."""
+        """Return the owner of an unmounted file in /run/netns, or None if this host did not create it."""
         alias, _, inode = kernel.read_mark(name).rpartition(" ")
         return parse_alias(alias) if inode == str(self.inode) else None
 
     def is_foreign(self, name: str) -> bool:
-        """Whether a name under /run/netns is a foreign namespace."""
+        """Return whether the named namespace exists but is not managed by this daemon."""
         return name != ROOT and name in self.names and self.names[name] is None

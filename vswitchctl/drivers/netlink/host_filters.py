@@ -26,9 +26,10 @@ BLOCKED: Final = "a tc ingress filter of vswitchctl drops the traffic of device 
 
 
 class HostFilters:
-    """Manages the filters in the root namespace. The caller must hold the lock of the netlink driver.
+    """Manages the tc ingress filters in the root namespace.
 
-    The filters of a device are cached until the kernel reports a change of them.
+    The caller must hold the lock of the netlink driver. The filters of a device are cached until the kernel
+    reports that they have changed.
     """
 
     def __init__(self, channel: Channel) -> None:
@@ -69,9 +70,10 @@ class HostFilters:
         self._channel.run([ingress_filter.delete_qdisc(index, "ingress")])
 
     def seal_kernel_ports(self, root: Contents) -> None:
-        """Give our ports of the kernel datapath a filter, because the datapath is about to be deleted.
+        """Add a drop filter to each of our ports before the kernel datapath is deleted.
 
-        The next `repair` deletes the filter from each device that is a port again. Raises ApplyError.
+        The next `repair` deletes the filter from each device that has rejoined the datapath. Raises
+        ApplyError.
         """
         needs = self._needs(root, ForeignDevices(), self._filters)
         self.prepare({need.link.index: HostFilter.ALL for need in needs if need.owner and need.kind is None})

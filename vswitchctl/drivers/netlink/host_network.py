@@ -19,10 +19,10 @@ from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import parse_alias
 
 ARPHRD_ETHER: Final = 1
-"""linux/if_arp.h."""
+"""This is the hardware type of Ethernet devices (linux/if_arp.h)."""
 
 RT_TABLE_LOCAL: Final = 255
-"""linux/rtnetlink.h."""
+"""This is the ID of the kernel's local routing table (linux/rtnetlink.h)."""
 
 
 def read_host_network() -> HostNetwork:
@@ -54,7 +54,7 @@ def _kind(link: Any) -> str:
 
 
 def _linked_index(link: Any) -> int | None:
-    """Return the index of a device's veth peer or lower device, if that is in the same namespace."""
+    """Return the ifindex of a device's veth peer or parent, if both devices share a namespace."""
     return link.get("IFLA_LINK") if link.get("IFLA_LINK_NETNSID") is None else None
 
 

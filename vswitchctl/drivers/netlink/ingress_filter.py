@@ -30,7 +30,7 @@ from vswitchctl.drivers.netlink.parse import attributes
 from vswitchctl.model.state.host_protection import HostFilter
 
 PRIORITY, HANDLE = 1, 0x76
-"""The priority and the handle of our filter. The handle is the filter's ownership mark."""
+"""Our tc filter has this priority and this handle. The handle identifies the filter as ours."""
 
 QDISC_HANDLE, INGRESS_HOOK, EGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
 """These handles are defined in linux/pkt_sched.h. A qdisc of the kind `ingress` accepts INGRESS_HOOK, too."""
@@ -71,10 +71,10 @@ FILTER_EVENTS: Final = frozenset(
 
 
 class IngressFilters(NamedTuple):
-    """The ingress filters of one device.
+    """Describes the tc ingress filters of one device.
 
-    `ours` is our filter, if the device has it. `preceded` is true if another program's filter runs before our
-    filter, and could let frames pass. `others` is true if another program has any filter on the device.
+    `ours` is the filter of vswitchctl, if the device has it. `preceded` is true if another program's filter
+    runs first, and could let frames pass. `others` is true if another program has any filter on the device.
     """
 
     ours: HostFilter | None = None
@@ -83,7 +83,7 @@ class IngressFilters(NamedTuple):
 
 
 def add_qdisc(index: int) -> bytes:
-    """Return the request that adds a clsact qdisc. The kernel replies EEXIST if the device has one."""
+    """Return the request that adds a clsact qdisc. The kernel replies EEXIST if the qdisc exists."""
     return request(rtnl.RTM_NEWQDISC, NLM_F_CREATE | NLM_F_EXCL, _qdisc(index, "clsact"))
 
 
@@ -129,7 +129,7 @@ def has_egress_filters(channel: Channel, index: int) -> bool:
 
 
 def changed_device(body: bytes) -> int | None:
-    """Return the index of the device if a tc event concerns its ingress qdisc or a filter there."""
+    """Return the device's ifindex if a tc event concerns an ingress qdisc or an ingress filter."""
     _, index, _, parent, _ = QDISC.unpack_from(body)
     return index if parent in (TC_H_INGRESS, INGRESS_HOOK, QDISC_HANDLE) else None
 

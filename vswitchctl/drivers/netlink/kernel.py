@@ -24,38 +24,45 @@ from vswitchctl.drivers.syscalls import (
 )
 
 MARK_SIZE = 512
-"""Characters read of a file that may hold a mark: an ifalias has at most 255 (IFALIASZ)."""
+"""At most this many characters of an ownership mark are read from a file.
+
+The mark contains a device alias, which has at most 255 characters (IFALIASZ).
+"""
 
 MNT_DETACH = 2
-"""umount2(2)."""
+"""This flag requests a lazy unmount, as described in umount2(2)."""
 
 IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE = 0x40, 0x80, 0x100, 0x200
 IN_NONBLOCK, IN_CLOEXEC = os.O_NONBLOCK, os.O_CLOEXEC
-"""inotify(7)."""
+"""These flags are described in inotify(7)."""
 
 SIOCGIFINDEX, SIOCETHTOOL = 0x8933, 0x8946
 ETHTOOL_GTXCSUM, ETHTOOL_STXCSUM = 0x16, 0x17
-"""linux/sockios.h, linux/ethtool.h."""
+"""These ioctl numbers are defined in linux/sockios.h and linux/ethtool.h."""
 
 TUNSETIFF, TUNSETPERSIST, TUNSETOWNER = 0x400454CA, 0x400454CB, 0x400454CC
 IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
-"""linux/if_tun.h."""
+"""These ioctl numbers and flags are defined in linux/if_tun.h."""
 
 FORWARDING = (
     Path("/proc/sys/net/ipv4/conf/all/forwarding"),
     Path("/proc/sys/net/ipv6/conf/all/forwarding"),
 )
-"""They show the network namespace of the thread that opens them."""
+"""These sysctl files refer to the network namespace of the thread that opens them."""
 
 
 def prepare_netns_dir() -> None:
-    """Make NETNS_DIR a shared mount, as ip-netns(8) does: an unmount must reach every mount namespace."""
+    """Turn NETNS_DIR into a shared mount, so that an unmount reaches every mount namespace.
+
+    ip-netns(8) prepares the directory in the same way.
+    """
     with contextlib.suppress(FileExistsError):
         NETNS_DIR.mkdir(parents=True)
         NETNS_DIR.chmod(0o755)  # Other users need this directory, so the umask must not apply.
     lock = os.open(NETNS_DIR, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        # ip-netns takes the same lock: in a directory mounted twice, a lower mount would outlive its name.
+        # `ip netns` takes the same lock, which prevents the directory from being mounted twice. A second
+        # mount would hide namespace mounts, which would then survive the deletion of their names.
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
             mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
@@ -69,19 +76,25 @@ def prepare_netns_dir() -> None:
 
 
 def raise_file_limit() -> None:
-    """Raise the limit of open files to its maximum: each namespace takes two, and the usual limit is 1024."""
+    """Raise the soft limit of open files to the hard limit.
+
+    The driver needs two sockets for each namespace, and the usual soft limit is only 1024.
+    """
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 def own_namespace() -> int:
-    """The inode number of the calling thread's network namespace."""
+    """Return the inode number of the calling thread's network namespace."""
     return Path("/proc/thread-self/ns/net").stat().st_ino
 
 
 def named_namespaces() -> dict[str, tuple[int, int] | None]:
-    """Name under NETNS_DIR -> identity of its namespace (inode, ctime), None where nothing is mounted."""
-    mounted = Path("/proc/thread-self/ns/net").stat().st_dev
+    """Return the inode number and ctime of each namespace in NETNS_DIR, by name.
+
+    The value is None for a file on which no namespace is mounted.
+    """
+    nsfs_device = Path("/proc/thread-self/ns/net").stat().st_dev
     namespaces: dict[str, tuple[int, int] | None] = {}
     for entry in os.scandir(NETNS_DIR):
         try:
@@ -89,20 +102,24 @@ def named_namespaces() -> dict[str, tuple[int, int] | None]:
         except FileNotFoundError:
             continue
         if stat.S_ISREG(status.st_mode):
-            # Inode numbers are reused; nsfs sets the time when it creates the inode.
-            identity_there = (status.st_ino, status.st_ctime_ns) if status.st_dev == mounted else None
-            namespaces[entry.name] = identity_there
+            # The kernel reuses inode numbers, so the identity includes the time at which nsfs created the
+            # inode.
+            mounted_identity = (status.st_ino, status.st_ctime_ns) if status.st_dev == nsfs_device else None
+            namespaces[entry.name] = mounted_identity
     return namespaces
 
 
 def identity(name: str) -> tuple[int, int]:
-    """The identity of a named namespace, as in `named_namespaces`. Raises OSError."""
+    """Return the inode number and ctime that identify a named namespace. Raises OSError."""
     status = (NETNS_DIR / name).stat()
     return status.st_ino, status.st_ctime_ns
 
 
 def read_mark(name: str) -> str:
-    """The ownership mark in a name's file, while nothing is mounted on it; empty in those of ip-netns(8)."""
+    """Read the ownership mark from a file in NETNS_DIR on which no namespace is mounted.
+
+    The result is empty if the file is unreadable or was created by ip-netns(8).
+    """
     try:
         with (NETNS_DIR / name).open(errors="replace") as file:
             return file.read(MARK_SIZE)
@@ -111,9 +128,10 @@ def read_mark(name: str) -> str:
 
 
 def name_namespace(name: str, mark: str) -> None:
-    """Give the calling thread's network namespace a name. Raises FileExistsError where it is taken.
+    """Name the calling thread's network namespace by mounting it on a file in NETNS_DIR.
 
-    The file beneath the mount holds the ownership mark, which identifies it after a crash.
+    The file contains the ownership mark, so that the daemon can recognize the file after a crash. Raises
+    FileExistsError if the name is in use.
     """
     path = NETNS_DIR / name
     try:
@@ -122,7 +140,7 @@ def name_namespace(name: str, mark: str) -> None:
         old_mark = read_mark(name)
         if named_namespaces().get(name) is not None or (old_mark and _host_of(old_mark) != _host_of(mark)):
             raise
-        # A file without a namespace is left over from a crash, and is reused.
+        # No namespace is mounted on the file, so the file is left over from a crash and can be reused.
         path.write_text(mark)
     try:
         mount("/proc/thread-self/ns/net", str(path), flags=MS_BIND)
@@ -132,19 +150,20 @@ def name_namespace(name: str, mark: str) -> None:
 
 
 def _host_of(mark: str) -> str:
-    """The host that a mark names, by its last word."""
+    """Return the last word of an ownership mark, which identifies the host."""
     return mark.rpartition(" ")[2]
 
 
 def _place(path: Path, mark: str) -> None:
-    """Create a file atomically with its mark, where the file system has O_TMPFILE."""
+    """Create a file that contains the ownership mark, atomically if the file system has O_TMPFILE."""
     directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        file, name_file = _file(path)
+        file, has_name = _file(path)
         try:
             os.write(file, mark.encode())
-            if not name_file:
-                # As open(2) says to link an O_TMPFILE; dst_dir_fd makes it linkat(2), which follows symlinks.
+            if not has_name:
+                # Link the O_TMPFILE file through /proc, as open(2) describes. With `dst_dir_fd`, Python calls
+                # linkat(2), which can follow symlinks.
                 os.link(f"/proc/self/fd/{file}", path.name, dst_dir_fd=directory, follow_symlinks=True)
         finally:
             os.close(file)
@@ -153,7 +172,10 @@ def _place(path: Path, mark: str) -> None:
 
 
 def _file(path: Path) -> tuple[int, bool]:
-    """A new file, and whether it has its name already."""
+    """Create a file, and return its descriptor and whether the file already has a name.
+
+    The file is created without a name if the file system supports O_TMPFILE.
+    """
     try:
         return os.open(path.parent, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600), False
     except OSError as error:
@@ -163,18 +185,19 @@ def _file(path: Path) -> tuple[int, bool]:
 
 
 def drop_namespace(name: str) -> None:
-    """Unmount and unlink a namespace's name; the kernel destroys the namespace once it is unused."""
+    """Unmount a namespace and delete its file. The kernel destroys the namespace once it is unused."""
     path = NETNS_DIR / name
     try:
         check_result(LIBC.umount2(str(path).encode(), MNT_DETACH), f"umount {path}")
     except OSError as error:
-        if error.errno != errno.EINVAL:  # not a mount point: a file left over from a crash
+        # EINVAL means that the file is not a mount point, which can happen after a crash.
+        if error.errno != errno.EINVAL:
             raise
     path.unlink()
 
 
 class Inotify:
-    """Events of files that are created or deleted in a directory: inotify(7)."""
+    """Watches a directory for created and deleted files with inotify(7)."""
 
     def __init__(self, directory: Path) -> None:
         self._descriptor = check_result(LIBC.inotify_init1(IN_NONBLOCK | IN_CLOEXEC), "inotify_init1")
@@ -186,7 +209,7 @@ class Inotify:
         return self._descriptor
 
     def names(self) -> Iterator[tuple[str, bool]]:
-        """(name, whether it was deleted), for each waiting event."""
+        """Yield the file name of each queued event, and whether the file was deleted."""
         try:
             data = os.read(self._descriptor, 65536)
         except BlockingIOError:
@@ -209,7 +232,10 @@ def _ethtool(descriptor: int, device: str, command: int, data: int) -> int:
 
 
 def tx_checksum(descriptor: int, device: str) -> bool:
-    """Whether transmit checksum offload of a device is on, in the namespace of the socket `descriptor`."""
+    """Return whether a device has transmit checksum offload enabled.
+
+    `descriptor` must be a socket in the device's network namespace.
+    """
     return bool(_ethtool(descriptor, device, ETHTOOL_GTXCSUM, 0))
 
 
@@ -219,12 +245,12 @@ def set_tx_checksum(descriptor: int, device: str, on: bool) -> None:
 
 
 def make_tun(device: str, user: int | None) -> None:
-    """Create a TUN device in the calling thread's namespace, or open it, and make it persistent."""
+    """Create or open a TUN device in the calling thread's namespace, and make the device persistent."""
     descriptor = os.open("/dev/net/tun", os.O_RDWR | os.O_CLOEXEC)
     try:
         fcntl.ioctl(descriptor, TUNSETIFF, struct.pack("16sH22x", device.encode(), IFF_TUN | IFF_NO_PI))
         if user is not None:
-            # An ioctl's argument is signed here, a user id is not.
+            # Convert the unsigned user ID, because `fcntl.ioctl` expects a signed integer.
             fcntl.ioctl(descriptor, TUNSETOWNER, ctypes.c_int32(user).value)
         fcntl.ioctl(descriptor, TUNSETPERSIST, 1)
     finally:
@@ -232,18 +258,18 @@ def make_tun(device: str, user: int | None) -> None:
 
 
 def forwards() -> bool:
-    """Whether the calling thread's namespace forwards IPv4, and IPv6 where there is any."""
+    """Return whether the calling thread's namespace forwards IPv4 and, if available, IPv6."""
     return all(path.read_text().strip() == "1" for path in FORWARDING if path.exists())
 
 
 def forward() -> None:
-    """Turn on IP forwarding in the calling thread's namespace: ip-sysctl."""
+    """Turn on IP forwarding in the calling thread's namespace (see ip-sysctl in the Linux docs)."""
     for path in FORWARDING:
         if path.exists():
             path.write_text("1")
 
 
 def interface_index(descriptor: int, device: str) -> int:
-    """The ifindex of a device in the socket's namespace: netdevice(7)."""
-    answer = fcntl.ioctl(descriptor, SIOCGIFINDEX, struct.pack("16si20x", device.encode(), 0))
-    return int(struct.unpack_from("16si", answer)[1])
+    """Return the ifindex of a device in the namespace of the socket `descriptor` (netdevice(7))."""
+    reply = fcntl.ioctl(descriptor, SIOCGIFINDEX, struct.pack("16si20x", device.encode(), 0))
+    return int(struct.unpack_from("16si", reply)[1])

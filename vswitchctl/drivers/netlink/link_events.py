@@ -1,4 +1,4 @@
-"""Which netlink events report a new TAP, or another device, address or route that matters; most do not."""
+"""Decide which netlink events about devices, addresses and routes invalidate the driver's cache."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 
 
 def concerns(contents: Contents | None, kind: int, body: bytes) -> bool:
-    """Whether an event may change the observed state; most events of foreign devices do not."""
+    """Return whether a netlink event may change the state that the driver reports.
+
+    Most events about the devices of other programs are irrelevant.
+    """
     if contents is None:
         return True
     if kind in (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK):
@@ -45,9 +48,10 @@ def _link_concerns(contents: Contents, kind: int, body: bytes) -> bool:
 
 
 def _seen(link: Link, contents: Contents) -> tuple[object, ...]:
-    """What the observed state holds of a foreign device; of a TAP also its master.
+    """Return the attributes that the driver watches on a device of another program.
 
-    Tunnels may lead over a promiscuous device, or one that was given an address.
+    For a TAP device, the attributes include the master. More attributes are watched on a device that may
+    carry tunnels, which is a device that is promiscuous or has an address from vswitchctl.
     """
     if link.kind == TAP:
         return link.name, link.alias, link.promiscuous, link.master, link.up
@@ -64,11 +68,15 @@ def _details(link: Link) -> tuple[object, ...]:
 
 
 def outdates(contents: Contents, kind: int, body: bytes) -> bool:
-    """Whether an event changes only details of a foreign device: read again on demand, without on_change."""
+    """Return whether an event changes minor attributes of a device that vswitchctl does not manage.
+
+    Such an event makes the next read refresh the cache, but does not trigger the `on_change` callback.
+    """
     if kind == rtnl.RTM_NEWLINK and head(body)[0] == socket.AF_UNSPEC:
         before = contents.by_index.get(head(body)[1])
-        known = before is not None and before.kind != TAP  # of a TAP no more than `_seen` is used
-        return known and before is not None and _details(before) != _details(parse_link(body))
+        # TAP devices are skipped, because the driver does not use their MAC address or MTU.
+        is_tracked = before is not None and before.kind != TAP
+        return is_tracked and before is not None and _details(before) != _details(parse_link(body))
     return kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR) and _is_news(contents, kind, parse_address(body))
 
 
@@ -83,6 +91,9 @@ def _address_concerns(contents: Contents, kind: int, body: bytes) -> bool:
 
 
 def _is_news(contents: Contents, kind: int, address: Address) -> bool:
-    """Whether an address of a foreign device is new or gone; one from a router advertisement is repeated."""
-    there = address.text in contents.everyones.get(address.index, frozenset())
-    return contents.root and address.scope == RT_SCOPE_UNIVERSE and there is (kind != rtnl.RTM_NEWADDR)
+    """Return whether an event really adds or removes a global address in the root namespace.
+
+    The kernel repeats the event for an address that it has learned from router advertisements.
+    """
+    is_cached = address.text in contents.everyones.get(address.index, frozenset())
+    return contents.root and address.scope == RT_SCOPE_UNIVERSE and is_cached is (kind != rtnl.RTM_NEWADDR)

@@ -1,4 +1,4 @@
-"""Reads the carrier of devices that other programs have created, sets them up, and changes their MTU."""
+"""Read the link state of devices that other programs have created, bring them up, and set their MTU."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ def read_link_states(names: Collection[str]) -> dict[str, LinkState]:
     """Read the state of devices from the kernel, without a cache and without a lock."""
     if not names:
         return {}
-    # The health checks call this function for each uplink and topology, and opening an IPRoute takes 3 ms.
+    # A `Channel` is used because opening an IPRoute takes 3 ms, and the health checks call this function for
+    # each uplink and topology.
     with closing(Channel(0)) as channel:
         return {name: _read_state(channel, name) for name in names}
 
@@ -72,10 +73,11 @@ def _read_state(channel: Channel, name: str) -> LinkState:
 
 
 class UplinkDevices:
-    """Sets each device of an uplink up once, because Open vSwitch does not change a device's state.
+    """Brings each uplink device up once, because Open vSwitch does not change a device's state.
 
-    A file records the index of each device that has been set up. It must be in a directory that a reboot
-    clears. So a device that an administrator sets down stays down, even if the daemon restarts.
+    A file records the ifindex of each device that has been brought up. A device that an administrator sets
+    down therefore stays down, even if the daemon restarts. The file must be in a directory that a reboot
+    clears.
     """
 
     def __init__(self, file: Path) -> None:
@@ -85,7 +87,7 @@ class UplinkDevices:
             self._taken = dict(json.loads(file.read_text(encoding="utf-8")))
 
     def take(self, names: Collection[str]) -> None:
-        """Set the new devices among `names` up, and forget the devices that are no longer uplinks."""
+        """Bring up the new devices among `names`, and forget the devices that are no longer uplinks."""
         indexes = {}
         for name in names:
             with suppress(OSError):  # The device has just been deleted.
@@ -94,7 +96,7 @@ class UplinkDevices:
             return
         new_devices = [name for name, index in indexes.items() if self._taken.get(name) != index]
         for name, error in _set_links({name: {"state": "up"} for name in new_devices}).items():
-            # The health reports the device as down.
+            # A warning is enough, because the health checks will report that the device is down.
             LOG.warning("cannot bring up uplink device %s: %s", name, error.strerror)
         self._taken = indexes
         try:

@@ -1,7 +1,8 @@
-"""Encode rtnetlink requests. Numbers come from pyroute2.
+"""Encode rtnetlink requests.
 
-Packing is done here, since it is on the hot path: pyroute2 takes 350 us for the message that creates a veth
-pair, which would delay a hundred namespaces.
+This module uses the constants of pyroute2, but packs the messages itself for speed. pyroute2 needs 350
+microseconds to encode the request for one veth pair, which would slow down the creation of a hundred
+namespaces.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ NLMSG_ERROR, NLMSG_DONE, NLMSG_OVERRUN = 2, 3, 4
 NLA_F_NESTED, NLA_TYPE_MASK = 1 << 15, 0x3FFF
 NLM_F_CAPPED, NLM_F_ACK_TLVS = 0x100, 0x200
 NLMSGERR_ATTR_MSG = 1
-"""linux/netlink.h."""
+"""These constants are defined in linux/netlink.h."""
 
 IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
 IFLA_BR_AGEING_TIME, IFLA_BR_STP_STATE, IFLA_BR_MCAST_SNOOPING = 4, 5, 23
@@ -41,13 +42,21 @@ RTEXT_FILTER_SKIP_STATS = 8
 RT_TABLE_MAIN, RT_SCOPE_UNIVERSE, RT_SCOPE_LINK, RTN_UNICAST = 254, 0, 253, 1
 RT_TABLE_LOCAL, RT_SCOPE_HOST, RTN_LOCAL = 255, 254, 2
 TC_H_INGRESS, RTM_F_FIB_MATCH, RTM_F_CLONED = 0xFFFFFFF1, 0x2000, 0x200
-"""linux/if_link.h, linux/rtnetlink.h, linux/ip.h, linux/pkt_sched.h."""
+"""These constants are defined in linux/if_link.h, linux/rtnetlink.h, linux/ip.h and linux/pkt_sched.h."""
 
 UNFINISHED, DOOMED = 0x76000001, 0x76000002
-"""Device groups (IFLA_GROUP): created and not marked yet; about to be deleted. Marking clears the group."""
+"""These are the numbers of two device groups (IFLA_GROUP).
+
+A new device is in the group UNFINISHED until it gets its ownership mark. The group DOOMED is for devices that
+are about to be deleted.
+"""
 
 ANY_NSID = 0xFFFFFFFF
-"""NETNSA_NSID_NOT_ASSIGNED of linux/net_namespace.h: allocate an id; in an answer, the namespace has none."""
+"""This is NETNSA_NSID_NOT_ASSIGNED from linux/net_namespace.h.
+
+In a request, the value makes the kernel choose a namespace ID. In a reply, the value means that the namespace
+has no ID.
+"""
 
 LO_INDEX = 1
 """Loopback is the first device of every network namespace."""
@@ -61,7 +70,7 @@ ATTRIBUTE = struct.Struct("=HH")
 
 
 def numbers(message: type) -> dict[str, int]:
-    """Attributes of one of pyroute2's messages: name -> number."""
+    """Return the number of each attribute of a pyroute2 message class, by attribute name."""
     return {row[0]: number for number, row in enumerate(message.nla_map)}  # type: ignore[attr-defined]
 
 
@@ -69,7 +78,7 @@ IFLA, IFA, RTA, NETNSA = (numbers(kind) for kind in (ifinfmsg, ifaddrmsg, rtmsg,
 
 
 def attribute(kind: int, payload: bytes) -> bytes:
-    """One attribute, padded to four bytes."""
+    """Encode one netlink attribute, padded to a multiple of four bytes."""
     return ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
 
 
@@ -86,12 +95,12 @@ def _u32(kind: int, value: int) -> bytes:
 
 
 def _message(kind: int, flags: int, body: bytes) -> bytes:
-    """A request without a sequence number, which `Channel` fills in."""
+    """Encode a netlink request. `Channel` fills in the sequence number when it sends the request."""
     return HEADER.pack(16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0) + body
 
 
 request = _message
-"""A request of any kind: its type, flags and body."""
+"""Other modules call this function to encode a netlink request from its type, flags and body."""
 
 
 def mac_bytes(mac: str) -> bytes:
@@ -100,7 +109,11 @@ def mac_bytes(mac: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class VethPeer:
-    """The far end of a new veth pair. descriptor: of its namespace, None for that of the near end."""
+    """Describes the second interface of a new veth pair.
+
+    `descriptor` is a file descriptor of the interface's namespace, or None if both interfaces are in the same
+    namespace.
+    """
 
     name: str
     mtu: int
@@ -109,7 +122,10 @@ class VethPeer:
 
 
 def _new(name: str, mtu: int) -> bytes:
-    """Attributes of every new device. It has no alias yet, so its group marks it as owned."""
+    """Encode the attributes that every new device needs.
+
+    A new device has no alias yet, so the device group UNFINISHED identifies it as a device of vswitchctl.
+    """
     return (
         LINK.pack(0, 0, 0, 0, 0)
         + _text(IFLA["IFLA_IFNAME"], name)
@@ -119,7 +135,10 @@ def _new(name: str, mtu: int) -> bytes:
 
 
 def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
-    """Create a veth pair, both ends down: a peer that is created up fails with ENOTCONN."""
+    """Return the request that creates a veth pair with both interfaces down.
+
+    The kernel replies ENOTCONN if the same request brings the peer up.
+    """
     inner = _new(peer.name, peer.mtu)
     if peer.mac is not None:
         inner += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(peer.mac))
@@ -137,15 +156,20 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
 
 
 def new_bridge(name: str, mtu: int) -> bytes:
-    """Create a Linux bridge with the settings of `plain_bridge`, down, with an MTU other than `mtu`.
+    """Return the request that creates a Linux bridge without STP and multicast snooping.
 
-    Setting the MTU to `mtu` later is then a change, and only that turns off the kernel's br_mtu_auto_adjust.
+    The new bridge is down, and its MTU deliberately differs from `mtu`. The caller sets the correct MTU
+    later. Only a real change of the MTU stops the kernel from adjusting it automatically
+    (br_mtu_auto_adjust).
     """
     return _message(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new(name, mtu ^ 1) + _PLAIN_BRIDGE)
 
 
 def plain_bridge(name: str) -> bytes:
-    """Turn off STP and multicast snooping of a bridge, so that it floods unknown destinations."""
+    """Return the request that turns off STP and multicast snooping on a Linux bridge.
+
+    The bridge then floods frames with unknown destinations.
+    """
     body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _PLAIN_BRIDGE
     return _message(rtnl.RTM_NEWLINK, 0, body)
 
@@ -158,7 +182,10 @@ _PLAIN_BRIDGE = _nested(
 
 
 def no_learning(name: str) -> bytes:
-    """Turn off MAC learning of a bridge by an ageing time of 0: br_fdb_update in Linux' net/bridge."""
+    """Return the request that turns off MAC learning on a Linux bridge.
+
+    The request sets the ageing time to 0 (see br_fdb_update in net/bridge of Linux).
+    """
     ageing = _nested(IFLA_INFO_DATA, _u32(IFLA_BR_AGEING_TIME, 0))
     info = _nested(IFLA["IFLA_LINKINFO"], attribute(IFLA_INFO_KIND, b"bridge\0"), ageing)
     return _message(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + info)
@@ -175,7 +202,11 @@ def set_link(
     group: int | None = None,
     index: int = 0,
 ) -> bytes:
-    """Change a device by name (or by index). master: an ifindex, 0 for none."""
+    """Return the request that changes the settings of a device.
+
+    `index` selects the device if it is given, and `name` otherwise. `master` is the ifindex of the new
+    master, or 0 to detach the device from its master.
+    """
     flags = IFF_UP if up else 0
     body = LINK.pack(0, 0, index, flags, flags)
     if not index:
@@ -194,28 +225,40 @@ def set_link(
 
 
 def no_link_local(name: str) -> bytes:
-    """Turn off the automatic IPv6 link-local address: the device only forwards frames."""
+    """Return the request that turns off a device's automatic IPv6 link-local address.
+
+    A device that only forwards frames needs no address.
+    """
     inner = _nested(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([IN6_ADDR_GEN_MODE_NONE])))
     body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _nested(IFLA["IFLA_AF_SPEC"], inner)
     return _message(rtnl.RTM_NEWLINK, 0, body)
 
 
 def promote_secondaries(index: int) -> bytes:
-    """Set promote_secondaries (ip-sysctl): else an IPv4 address takes the later ones of its subnet along."""
+    """Return the request that enables the sysctl promote_secondaries on a device.
+
+    Without this setting, deleting a primary IPv4 address also deletes the secondary addresses in its subnet
+    (see ip-sysctl in the Linux docs).
+    """
     setting = _nested(IFLA_INET_CONF, _u32(IPV4_DEVCONF_PROMOTE_SECONDARIES, 1))
     inner = _nested(IFLA["IFLA_AF_SPEC"], _nested(socket.AF_INET, setting))
     return _message(rtnl.RTM_NEWLINK, 0, LINK.pack(0, 0, index, 0, 0) + inner)
 
 
 def delete_group(group: int) -> bytes:
-    """Delete all devices of a group at once: one RCU grace period for all instead of 31 ms for each."""
+    """Return the request that deletes all devices of a device group.
+
+    The kernel then waits for only one RCU grace period (31 ms) in total, instead of once per device.
+    """
     return _message(rtnl.RTM_DELLINK, 0, LINK.pack(0, 0, 0, 0, 0) + _u32(IFLA["IFLA_GROUP"], group))
 
 
 def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
-    """Add or delete an address with our protocol number, without duplicate address detection (DAD) for IPv6.
+    """Return the request that adds or deletes an IP address.
 
-    An existing address without that number gets it. routed: the kernel adds the subnet's connected route.
+    An added address is marked with the protocol number of vswitchctl, even if the address already exists.
+    IPv6 addresses skip duplicate address detection (DAD). If `routed` is true, the kernel adds the connected
+    route of the subnet.
     """
     interface = ip_interface(text)
     family = socket.AF_INET if interface.version == 4 else socket.AF_INET6
@@ -232,10 +275,11 @@ def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
 
 
 def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False) -> bytes:
-    """Add or delete a route with our protocol number in the main table.
+    """Return the request that adds or deletes a route in the main routing table.
 
-    device: the output device's ifindex, for a route without a gateway. replace: replace an existing route to
-    the same destination.
+    The route carries the protocol number of vswitchctl. `device` is the ifindex of the output device for a
+    route without a gateway. If `replace` is true, the route replaces an existing route to the same
+    destination.
     """
     target = ip_network(spec.to)
     family = socket.AF_INET if target.version == 4 else socket.AF_INET6
@@ -254,31 +298,37 @@ def route(spec: RouteSpec, *, add: bool, device: int = 0, replace: bool = False)
 
 
 def delete_advertised_default_route() -> bytes:
-    """Delete one IPv6 default route that the kernel has learned from a router advertisement."""
+    """Return the request that deletes one IPv6 default route learned from a router advertisement."""
     protocol = rtnl.rt_proto["ra"]
     head = ROUTE.pack(socket.AF_INET6, 0, 0, 0, RT_TABLE_MAIN, protocol, RT_SCOPE_UNIVERSE, RTN_UNICAST, 0)
     return _message(rtnl.RTM_DELROUTE, 0, head)
 
 
 def new_nsid(descriptor: int) -> bytes:
-    """Assign a namespace an id (nsid) in the caller's namespace."""
+    """Return the request that assigns an ID (nsid) to a namespace.
+
+    The ID is valid in the namespace from which the request is sent.
+    """
     body = bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor)
     return _message(rtnl.RTM_NEWNSID, 0, body + _u32(NETNSA["NETNSA_NSID"], ANY_NSID))
 
 
 def get_nsid(descriptor: int) -> bytes:
-    """Ask for that id; `parse_nsid` reads the answer."""
+    """Return the request that reads the ID (nsid) of a namespace. `parse_nsid` decodes the reply."""
     return _message(rtnl.RTM_GETNSID, 0, bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor))
 
 
 def get_link(index: int) -> bytes:
-    """Ask for one device; `parse_link` reads the answer."""
+    """Return the request that reads one device. `parse_link` decodes the reply."""
     body = LINK.pack(0, 0, index, 0, 0) + _u32(IFLA["IFLA_EXT_MASK"], RTEXT_FILTER_SKIP_STATS)
     return _message(rtnl.RTM_GETLINK, 0, body)
 
 
 def dump(kind: int) -> bytes:
-    """Ask for every link (RTM_GETLINK), address, route or qdisc (RTM_GETADDR, RTM_GETROUTE, RTM_GETQDISC)."""
+    """Return the request that lists all links, addresses, routes or qdiscs.
+
+    `kind` is RTM_GETLINK, RTM_GETADDR, RTM_GETROUTE or RTM_GETQDISC.
+    """
     body = bytes(QDISC.size if kind == rtnl.RTM_GETQDISC else LINK.size)
     if kind == rtnl.RTM_GETLINK:
         body += _u32(IFLA["IFLA_EXT_MASK"], RTEXT_FILTER_SKIP_STATS)

@@ -1,7 +1,7 @@
 """Decide which ingress filter each device needs, so that no endpoint reaches the host's IP stack.
 
-The decision depends only on where a device is now. It therefore also holds for devices that an earlier
-release created, and for a device that is between two bridges.
+The decision depends only on where a device is attached now. The result is therefore also correct for devices
+that an earlier release created, and for a device that is being moved between two bridges.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter
 from vswitchctl.model.state.resources import Owner
 
 KERNEL_DATAPATH: Final = "openvswitch"
-"""The kind of `ovs-system`, which is the master of every port of the kernel datapath."""
+"""This is the link kind of the device `ovs-system`, the master of every port of the kernel datapath."""
 
 
 class Need(NamedTuple):
-    """A device, and the filter that it needs. `kind` is None if the device must not have our filter."""
+    """Pairs a device with the filter that it needs. `kind` is None if our filter must be absent."""
 
     link: Link
     owner: Owner | None

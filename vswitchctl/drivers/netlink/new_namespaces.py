@@ -1,7 +1,10 @@
-"""Create network namespaces ahead of their use, in a thread of their own.
+"""Create network namespaces in a background thread, before they are needed.
 
-The kernel takes as long to create one as marking and naming it takes, and does it without Python's lock.
-A namespace without a name ends with its last descriptor, so a crash leaves none.
+Creating a namespace takes as long as marking and naming it. The kernel creates a namespace without holding
+Python's global interpreter lock, so the two steps can overlap.
+
+The kernel deletes an unnamed namespace when its last file descriptor is closed, so a crash leaks no
+namespaces.
 """
 
 from __future__ import annotations
@@ -13,11 +16,11 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from vswitchctl.drivers.syscalls import unshare
 
 AHEAD = 16
-"""Maximum number of namespaces that wait."""
+"""At most this many namespaces are created in advance."""
 
 
 class NewNamespaces:
-    """So many new namespaces, for one thread. Close it."""
+    """Supplies up to `count` new network namespaces to a single thread. The caller must call `close`."""
 
     def __init__(self, count: int) -> None:
         self._thread = ThreadPoolExecutor(1, "new-namespaces")
@@ -25,18 +28,18 @@ class NewNamespaces:
         self._coming = deque[Future[int]]()
 
     def take(self) -> int:
-        """A descriptor of the next one, which the caller closes. Raises OSError."""
+        """Return a file descriptor of the next new namespace, which the caller must close. Raises OSError."""
         while self._left and len(self._coming) < AHEAD:
             self._left -= 1
             self._coming.append(self._thread.submit(_create))
         return self._coming.popleft().result()
 
     def close(self) -> None:
-        """End the thread, and the namespaces that were not taken."""
+        """Stop the background thread, and delete the namespaces that were not used."""
         self._thread.shutdown()
-        for made in self._coming:
-            if made.exception() is None:
-                os.close(made.result())
+        for future in self._coming:
+            if future.exception() is None:
+                os.close(future.result())
 
 
 def _create() -> int:

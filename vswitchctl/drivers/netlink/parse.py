@@ -1,6 +1,7 @@
-"""Decode rtnetlink messages, only the attributes in use.
+"""Decode the attributes of rtnetlink messages that the driver uses.
 
-pyroute2 takes 590 us for a link, and a host has hundreds.
+pyroute2 is too slow for this task. It needs 590 microseconds to decode one device, and a host has hundreds of
+devices.
 """
 
 from __future__ import annotations
@@ -46,53 +47,60 @@ from vswitchctl.drivers.netlink.message import (
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
 
 MADE = ("veth", "bridge")
-"""The kinds of links that the driver creates."""
+"""The driver creates devices of these kinds."""
 
 IFLA_TUN_OWNER, IFLA_TUN_TYPE, IFLA_TUN_PERSIST = 1, 3, 6
-"""linux/if_link.h, since Linux 4.16."""
+"""These attributes are defined in linux/if_link.h since Linux 4.16."""
 
 TAP = "tun"
-"""The kind of TUN and TAP devices alike: drivers/net/tun.c."""
+"""The kernel reports this link kind for both TUN and TAP devices (drivers/net/tun.c)."""
 
 
 def attributes(data: bytes, at: int) -> dict[int, bytes]:
-    """Attribute number -> payload, from `at` to the end."""
-    found: dict[int, bytes] = {}
+    """Decode the netlink attributes that start at offset `at`, and return their payloads by type."""
+    payloads: dict[int, bytes] = {}
     end = len(data)
     while at + 4 <= end:
         length, kind = ATTRIBUTE.unpack_from(data, at)
         if length < 4:
             break
-        found[kind & NLA_TYPE_MASK] = data[at + 4 : at + length]
+        payloads[kind & NLA_TYPE_MASK] = data[at + 4 : at + length]
         at += length + 3 & ~3
-    return found
+    return payloads
 
 
 @dataclass(frozen=True, slots=True)
 class Tun:
-    """Settings of a TUN device. user: the user id that may open it, None for root. kept: persistent."""
+    """Holds the settings of a TUN device.
+
+    `user` is the user ID that may open the device, or None for root. `kept` is true if the device is
+    persistent.
+    """
 
     user: int | None
     kept: bool
 
 
 def _tun(data: bytes) -> Tun | None:
-    found = attributes(data, 0)
-    if found.get(IFLA_TUN_TYPE) != b"\x01":  # IFF_TUN of linux/if_tun.h; a TAP is 2
+    fields = attributes(data, 0)
+    if fields.get(IFLA_TUN_TYPE) != b"\x01":  # Type 1 is IFF_TUN and type 2 is IFF_TAP (linux/if_tun.h).
         return None
-    user = found.get(IFLA_TUN_OWNER)
+    user = fields.get(IFLA_TUN_OWNER)
     return Tun(
-        None if user is None else int.from_bytes(user, sys.byteorder), any(found.get(IFLA_TUN_PERSIST, b""))
+        None if user is None else int.from_bytes(user, sys.byteorder), any(fields.get(IFLA_TUN_PERSIST, b""))
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A device. kind: 'veth', 'bridge', '', ...
+    """Describes a network device as the kernel reports it.
 
-    peer: ifindex of a veth's other end, 0 where it has none. peer_nsid: the id of that end's namespace in
-    this one, None where it is in this one. stp, multicast_snooping: of a bridge.
-    promiscuous: a program or switch receives all its frames. tun: of a TUN device, and not of a TAP.
+    - `kind` is the link kind, such as 'veth' or 'bridge', and may be empty.
+    - `peer` is the ifindex of a veth interface's peer, or 0 if there is no peer.
+    - `peer_nsid` is the ID of the peer's namespace, or None if both interfaces share a namespace.
+    - `stp` and `multicast_snooping` apply only to bridges.
+    - `promiscuous` is true if a program or a switch receives all frames of the device.
+    - `tun` holds the settings of a TUN device, and is None for a TAP device.
     """
 
     index: int
@@ -113,45 +121,51 @@ class Link:
 
     @property
     def owner(self) -> Owner | None:
-        """The owner by the mark of a veth end or bridge; None for other kinds, and for foreign ones."""
+        """Return the owner that is stored in the alias of a veth interface or Linux bridge.
+
+        Return None for other kinds of devices, and for devices that vswitchctl does not manage.
+        """
         return parse_alias(self.alias) if self.kind in MADE else None
 
     @property
     def tap_mark(self) -> tuple[Owner, str] | None:
-        """Of a plugged TAP: its owner, and the Linux bridge that it was taken from, '' for none."""
+        """Return the owner and the original Linux bridge that are stored in a TAP device's alias.
+
+        The bridge is '' if the device was not in a bridge. Return None if the device has no ownership mark.
+        """
         alias, _, former = self.alias.partition(" ")
         owner = parse_alias(alias) if self.kind == TAP else None
         return None if owner is None else (owner, former)
 
     @property
     def marked(self) -> Owner | None:
-        """The owner by its mark, for TUN and TAP devices too."""
+        """Return the owner that is stored in the alias of a veth, bridge, TUN or TAP device."""
         return self.owner or (self.tap_mark[0] if self.tap_mark is not None else None)
 
     @property
     def unfinished(self) -> bool:
-        """Whether it was created and not marked, because a crash came between."""
+        """Return whether the daemon created this device but crashed before setting its ownership mark."""
         return self.group == UNFINISHED and not self.alias and self.kind in MADE
 
 
 def ingress_of(body: bytes) -> int | None:
-    """From a RTM_NEWQDISC body: the ifindex of the device if this is its ingress qdisc, else None."""
+    """Return the device's ifindex if an RTM_NEWQDISC message describes an ingress qdisc, or else None."""
     _, index, _, parent, _ = QDISC.unpack_from(body)
     return index if parent == TC_H_INGRESS else None
 
 
 def parse_link(body: bytes) -> Link:
-    """From a RTM_NEWLINK body."""
+    """Decode the body of an RTM_NEWLINK message."""
     _, _, index, flags, _ = LINK.unpack_from(body)
-    found = attributes(body, LINK.size)
+    fields = attributes(body, LINK.size)
 
     def number(name: str) -> int:
-        return int.from_bytes(found.get(IFLA[name], b""), sys.byteorder)
+        return int.from_bytes(fields.get(IFLA[name], b""), sys.byteorder)
 
     def text(name: str) -> str:
-        return found.get(IFLA[name], b"").rstrip(b"\0").decode(errors="replace")
+        return fields.get(IFLA[name], b"").rstrip(b"\0").decode(errors="replace")
 
-    info = attributes(found.get(IFLA["IFLA_LINKINFO"], b""), 0)
+    info = attributes(fields.get(IFLA["IFLA_LINKINFO"], b""), 0)
     kind = info.get(IFLA_INFO_KIND, b"").rstrip(b"\0").decode(errors="replace")
     options = attributes(info.get(IFLA_INFO_DATA, b""), 0) if kind == "bridge" else {}
     return Link(
@@ -159,14 +173,14 @@ def parse_link(body: bytes) -> Link:
         name=text("IFLA_IFNAME"),
         up=bool(flags & IFF_UP),
         mtu=number("IFLA_MTU"),
-        mac=found.get(IFLA["IFLA_ADDRESS"], b"").hex(":"),
+        mac=fields.get(IFLA["IFLA_ADDRESS"], b"").hex(":"),
         alias=text("IFLA_IFALIAS"),
         master=number("IFLA_MASTER"),
         peer=number("IFLA_LINK"),
         group=number("IFLA_GROUP"),
         promiscuous=number("IFLA_PROMISCUITY") > 0,
         kind=kind,
-        peer_nsid=number("IFLA_LINK_NETNSID") if IFLA["IFLA_LINK_NETNSID"] in found else None,
+        peer_nsid=number("IFLA_LINK_NETNSID") if IFLA["IFLA_LINK_NETNSID"] in fields else None,
         stp=any(options.get(IFLA_BR_STP_STATE, b"")),
         multicast_snooping=any(options.get(IFLA_BR_MCAST_SNOOPING, b"")),
         tun=_tun(info.get(IFLA_INFO_DATA, b"")) if kind == TAP else None,
@@ -174,14 +188,17 @@ def parse_link(body: bytes) -> Link:
 
 
 def parse_nsid(body: bytes) -> int | None:
-    """From the answer to `get_nsid`; None where the namespace has no id."""
+    """Decode the namespace ID in the reply to `get_nsid`. Return None if the namespace has no ID."""
     number = int.from_bytes(attributes(body, 4).get(NETNSA["NETNSA_NSID"], b""), sys.byteorder)
     return None if number == ANY_NSID else number
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """An address of a device, '10.1.0.11/24'. protocol: its origin (IFA_PROTO), None where not reported."""
+    """Describes an IP address of a device, such as '10.1.0.11/24'.
+
+    `protocol` identifies what added the address (IFA_PROTO), and is None if the kernel does not report it.
+    """
 
     index: int
     text: str
@@ -190,35 +207,40 @@ class Address:
 
 
 def parse_address(body: bytes) -> Address:
-    """From a RTM_NEWADDR or RTM_DELADDR body."""
+    """Decode the body of an RTM_NEWADDR or RTM_DELADDR message."""
     _, length, _, scope, index = ADDRESS.unpack_from(body)
-    found = attributes(body, ADDRESS.size)
-    packed = found.get(IFA["IFA_LOCAL"]) or found.get(IFA["IFA_ADDRESS"]) or bytes(4)
-    protocol = found.get(IFA["IFA_PROTO"])
+    fields = attributes(body, ADDRESS.size)
+    packed = fields.get(IFA["IFA_LOCAL"]) or fields.get(IFA["IFA_ADDRESS"]) or bytes(4)
+    protocol = fields.get(IFA["IFA_PROTO"])
     return Address(index, f"{_address(packed)}/{length}", scope, protocol[0] if protocol else None)
 
 
 @lru_cache(maxsize=16384)
 def _address(packed: bytes) -> str:
-    """An address as a text. Every namespace has those of its loopback, and each is read several times."""
+    """Format a packed IP address as text.
+
+    The result is cached, because all namespaces have the same loopback addresses and each address is read
+    several times.
+    """
     return str(ip_address(packed))
 
 
 def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
-    """The addresses that this driver set, of all in a namespace.
+    """Yield the addresses that this driver has added, given a dump of a namespace's addresses.
 
-    Linux stores an address's origin (IFA_PROTO) since 5.18, always for loopback's own, which shows whether it
-    does. Before 5.18 every global address counts as owned.
+    Since version 5.18, Linux records the origin of an address (IFA_PROTO). Such a kernel always reports an
+    origin on the loopback device, so the dump shows whether the feature exists. On older kernels, every
+    global address is treated as added by this driver.
     """
-    found = [parse_address(body) for body in bodies]
-    kept = any(address.protocol is not None for address in found)
-    for address in found:
-        if address.protocol == ROUTE_PROTOCOL if kept else address.scope == RT_SCOPE_UNIVERSE:
+    addresses = [parse_address(body) for body in bodies]
+    has_protocols = any(address.protocol is not None for address in addresses)
+    for address in addresses:
+        if address.protocol == ROUTE_PROTOCOL if has_protocols else address.scope == RT_SCOPE_UNIVERSE:
             yield address
 
 
 def head(body: bytes) -> tuple[int, int]:
-    """(address family, ifindex) of a link's message."""
+    """Return the address family and the ifindex from the header of a link message."""
     return body[0], LINK.unpack_from(body)[2]
 
 
@@ -227,22 +249,23 @@ def is_foreign_route(body: bytes) -> bool:
 
 
 def parse_route(body: bytes) -> RouteSpec | None:
-    """A route with our protocol number in the main table, None for foreign ones.
+    """Decode a route that vswitchctl has added to the main table. Return None for other routes.
 
-    Nor is a clone (RTM_F_CLONED) one, which the kernel caches for such a route, as an IPv6 path MTU.
+    Cached copies of a route (RTM_F_CLONED) are ignored too. The kernel creates such copies, for example to
+    store an IPv6 path MTU.
     """
     family, length, _, _, table, protocol, _, _, flags = ROUTE.unpack_from(body)
     if protocol != ROUTE_PROTOCOL or table != RT_TABLE_MAIN or flags & RTM_F_CLONED:
         return None
-    found = attributes(body, ROUTE.size)
-    gateway = found.get(RTA["RTA_GATEWAY"])
-    nothing = bytes(4 if family == socket.AF_INET else 16)
-    target = ip_address(found.get(RTA["RTA_DST"], nothing))
+    fields = attributes(body, ROUTE.size)
+    gateway = fields.get(RTA["RTA_GATEWAY"])
+    zero_address = bytes(4 if family == socket.AF_INET else 16)
+    target = ip_address(fields.get(RTA["RTA_DST"], zero_address))
     return RouteSpec(f"{target}/{length}", "" if gateway is None else str(ip_address(gateway)))
 
 
 def messages(data: bytes) -> Iterator[tuple[int, int, int, bytes]]:
-    """(type, flags, sequence number, body) of each message in the data of one recv."""
+    """Yield the type, flags, sequence number and body of each netlink message in a datagram."""
     at = 0
     while at + 16 <= len(data):
         length, kind, flags, sequence, _ = HEADER.unpack_from(data, at)
@@ -253,16 +276,21 @@ def messages(data: bytes) -> Iterator[tuple[int, int, int, bytes]]:
 
 
 def parse_error(flags: int, body: bytes) -> OSError | None:
-    """The error of a NLMSG_ERROR, with the kernel's extended text if any; None for an acknowledgement."""
+    """Decode an NLMSG_ERROR message. Return None if the message is an acknowledgement.
+
+    The error includes the kernel's extended error text, if the message has such a text.
+    """
     number = -struct.unpack_from("=i", body)[0]
     if number == 0:
         return None
-    said = ""
+    explanation = ""
     if flags & NLM_F_ACK_TLVS:
-        request = HEADER.unpack_from(body, 4)[0]
-        skip = 4 + (16 if flags & NLM_F_CAPPED else request + 3 & ~3)
-        said = attributes(body, skip).get(NLMSGERR_ATTR_MSG, b"").rstrip(b"\0").decode(errors="replace")
-    return kernel_error(number, said)
+        request_length = HEADER.unpack_from(body, 4)[0]
+        skip = 4 + (16 if flags & NLM_F_CAPPED else request_length + 3 & ~3)
+        explanation = (
+            attributes(body, skip).get(NLMSGERR_ATTR_MSG, b"").rstrip(b"\0").decode(errors="replace")
+        )
+    return kernel_error(number, explanation)
 
 
 def kernel_error(number: int, explanation: str) -> OSError:

@@ -1,4 +1,4 @@
-"""Match wanted bridges and veth pairs with existing devices: keep, delete or refuse each. Pure."""
+"""Decide which existing devices can be reused for the desired Linux bridges and veth pairs."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ from vswitchctl.model.state.resources import ROOT, VethEnd, VethSpec
 
 @dataclass(slots=True)
 class Placement:
-    """bridges, pairs: ids of changes that keep their device (pairs: with the ends in the order of the spec).
+    """Records which existing devices are reused or deleted, and which changes are refused.
 
-    doomed: owned links in the way -> the change that needs their place. refused: (change, reason).
+    - `bridges` holds the `id()` of each change that reuses a Linux bridge.
+    - `pairs` maps the `id()` of a change to the two reused veth interfaces, in the order of the `VethSpec`.
+    - `doomed` maps each device that must be deleted to the change that conflicts with the device.
+    - `refused` holds each refused change with the reason.
     """
 
     bridges: set[int] = field(default_factory=set)
@@ -28,17 +31,18 @@ class Placement:
 
 
 def place(host: HostNamespaces, bridges: Sequence[Change], veths: Sequence[Change]) -> Placement:
-    """Decide for all changes at once which existing devices are kept, deleted or refused."""
+    """Decide which existing devices to reuse or delete, and which changes to refuse."""
     placement = Placement()
     for change in bridges:
         _place_bridge(host, change, placement)
     owned = ends_by_owner(host.contents)
     for change in veths:
         _place_pair(host, change, owned, placement)
-    # An end that is kept for one pair may be in the way of another: then its pair is created anew, too.
+    # A reusable veth interface may have to be deleted because another pair needs its name. In that case, the
+    # pair of the deleted interface must be recreated too.
     placement.pairs = {
-        number: pair
-        for number, pair in placement.pairs.items()
+        change_id: pair
+        for change_id, pair in placement.pairs.items()
         if not any(end in placement.doomed for end in pair)
     }
     return placement
@@ -90,7 +94,11 @@ def _occupant(host: HostNamespaces, end: VethEnd) -> LinkPlace | None:
 def _pair_in_place(
     host: HostNamespaces, spec: VethSpec, marked: Sequence[LinkPlace]
 ) -> tuple[LinkPlace, LinkPlace] | None:
-    """The pair if both ends are where they belong and one is marked: then setting attributes is enough."""
+    """Return the two interfaces of an existing veth pair if the pair can be reused, or else None.
+
+    Both interfaces must have the desired name and namespace, and at least one interface must have the
+    ownership mark.
+    """
     a, b = _occupant(host, spec.a), _occupant(host, spec.b)
     if a is None or b is None or not are_peers(a, b, host.contents):
         return None
@@ -98,12 +106,15 @@ def _pair_in_place(
 
 
 def _peer_of(located: LinkPlace, marked: Sequence[LinkPlace], host: HostNamespaces) -> bool:
-    """Whether it is the other end of an owned pair, and has lost its mark."""
+    """Return whether the device `located` is the veth peer of an interface in `marked`."""
     return any(are_peers(located, end, host.contents) for end in marked)
 
 
 def taken(change: Change, error: OSError) -> str:
-    """The message for a link that was not created: its name was taken meanwhile, or the kernel refused."""
+    """Return the error message for a device that could not be created.
+
+    Either another device has taken the name since the last read, or the kernel has refused the request.
+    """
     if error.errno != errno.EEXIST:
         return refused(change, error)
     spec: Any = change.desired

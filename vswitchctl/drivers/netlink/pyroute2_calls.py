@@ -1,8 +1,8 @@
-"""Makes the rare netlink calls with pyroute2.
+"""Use pyroute2 for infrequent netlink requests.
 
-A call that stands alone uses `call_iproute`. A call that belongs to the work of a `Channel` uses pyroute2's
-message classes with `encode_request` and `decode_reply`. Such a call keeps the channel's namespace, its place
-in a batch, and the repetition of an interrupted dump, which pyroute2 lacks.
+Use `call_iproute` for a standalone request. To send a request through a `Channel`, use pyroute2's message
+classes with `encode_request` and `decode_reply`. The request then runs in the channel's namespace and keeps
+its position in a batch. A channel also repeats an interrupted dump, which pyroute2 does not do.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ Result = TypeVar("Result")
 
 
 def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
-    """Call the action with an IPRoute in the calling thread's network namespace. Raises OSError.
+    """Call `action` with an IPRoute in the calling thread's network namespace. Raises OSError.
 
-    The action must read its dumps to the end before it returns. It runs in a new thread, because IPRoute runs
-    an event loop and fails in a thread that already has one. For another namespace, use `run_in_namespace`:
-    the option `netns` of IPRoute forks the process.
+    The action must read its dumps to the end before it returns. The action runs in a new thread, because
+    IPRoute fails in a thread that already runs an event loop. For another namespace, use `run_in_namespace`,
+    because the option `netns` of IPRoute forks the process.
     """
 
     def run() -> Result:
@@ -61,7 +61,7 @@ def encode_request(
 
 
 def nested(**attributes: Any) -> dict[str, Any]:
-    """Return the value of an attribute that contains these attributes."""
+    """Build a nested netlink attribute for pyroute2 from the keyword arguments."""
     # pyroute2 omits NLA_F_NESTED, but without the flag the kernel reads IFLA_PROTINFO as a port's STP state.
     return {
         "attrs": [

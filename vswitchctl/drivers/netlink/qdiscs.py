@@ -1,4 +1,4 @@
-"""Egress queueing disciplines (qdiscs) and link speeds of devices: tc(8), rtnetlink(7), sysfs."""
+"""Read the egress qdiscs (tc(8), rtnetlink(7)) and the link speeds (sysfs) of devices."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ DEVICES: Final = Path("/sys/class/net")
 
 
 def root_qdiscs(channel: Channel) -> dict[int, str]:
-    """Index of a device -> the kind of its root qdisc, as 'htb'.
+    """Return the kind of each device's root qdisc, such as 'htb', by ifindex.
 
-    The kernel's defaults, which have no handle, are left out. Raises ApplyError.
+    The kernel's default qdiscs, which have no handle, are omitted. Raises ApplyError.
     """
     qdiscs = (decode_reply(tcmsg, body) for body in channel.dump(rtnl.RTM_GETQDISC))
     return {
@@ -31,12 +31,15 @@ def root_qdiscs(channel: Channel) -> dict[int, str]:
 
 
 def link_speeds(names: Collection[str]) -> dict[str, int]:
-    """Device -> speed in bit/s, if it reports one: Documentation/ABI/testing/sysfs-class-net in Linux."""
+    """Return the link speed in bit/s of each named device that reports a speed.
+
+    See Documentation/ABI/testing/sysfs-class-net in Linux.
+    """
     speeds = {}
     for name in names:
         try:
             megabits = int((DEVICES / name / "speed").read_text())
-        except (OSError, ValueError):  # no such device, or it is down
+        except (OSError, ValueError):  # The device does not exist or is down.
             continue
         if megabits > 0:
             speeds[name] = megabits * 10**6

@@ -44,47 +44,54 @@ from vswitchctl.model.state.resources import (
 
 
 def read_contents(channel: Channel, namespace: str) -> Contents:
-    """Read one namespace: links, and addresses and routes where they are needed."""
+    """Read the devices of one namespace, and also its addresses and routes if they are needed."""
     by_index = {link.index: link for link in map(parse_link, channel.dump(rtnl.RTM_GETLINK))}
     ends = [link for link in by_index.values() if link.kind == "veth" and link.owner is not None]
     has_tun = namespace != ROOT and any(link.tun and link.marked for link in by_index.values())
-    root = namespace == ROOT
-    found = channel.dump(rtnl.RTM_GETADDR) if ends or has_tun or root else []
-    everyones = [one for one in map(parse_address, found) if root and one.scope == RT_SCOPE_UNIVERSE]
-    # Linux before 5.18 does not report the protocol, and then no address of a foreign device counts as owned.
-    given = _by_index(one for one in everyones if one.protocol == ROUTE_PROTOCOL)
-    # Skipped where possible: a host may have a great many.
-    routes = map(parse_route, channel.dump(rtnl.RTM_GETROUTE) if given or not root else ())
+    is_root = namespace == ROOT
+    address_dump = channel.dump(rtnl.RTM_GETADDR) if ends or has_tun or is_root else []
+    global_addresses = [
+        address
+        for address in map(parse_address, address_dump)
+        if is_root and address.scope == RT_SCOPE_UNIVERSE
+    ]
+    # Linux before 5.18 does not report which protocol added an address. On such a kernel, no address of the
+    # host's own devices is attributed to vswitchctl.
+    own_addresses = _by_index(address for address in global_addresses if address.protocol == ROUTE_PROTOCOL)
+    # A host may have very many routes, so the root namespace's routes are read only if vswitchctl has added
+    # an address there.
+    routes = map(parse_route, channel.dump(rtnl.RTM_GETROUTE) if own_addresses or not is_root else ())
     return Contents(
         links={link.name: link for link in by_index.values()},
-        addresses=_by_index(marked_addresses(found)),
+        addresses=_by_index(marked_addresses(address_dump)),
         routes=frozenset(route for route in routes if route is not None),
         unchecksummed=frozenset(link.index for link in ends if not _tx_checksum(channel, link)),
         nsid=channel.nsid,
         by_index=by_index,
         forwarding=has_tun and _forwards(namespace),
-        everyones=_by_index(everyones),
-        given=given,
-        root=root,
+        everyones=_by_index(global_addresses),
+        given=own_addresses,
+        root=is_root,
     )
 
 
 def _by_index(addresses: Iterable[Address]) -> dict[int, frozenset[str]]:
-    found: dict[int, set[str]] = defaultdict(set)
+    by_index: dict[int, set[str]] = defaultdict(set)
     for address in addresses:
-        found[address.index].add(address.text)
-    return {index: frozenset(texts) for index, texts in found.items()}
+        by_index[address.index].add(address.text)
+    return {index: frozenset(texts) for index, texts in by_index.items()}
 
 
 def read_taps(channel: Channel, before: Contents, indexes: Iterable[int]) -> Contents | None:
-    """The root namespace with these devices read again; None where one of them is or was no TAP.
+    """Read the given TAP devices again, and return an updated copy of the cached root namespace.
 
-    All else stays valid, since neither addresses nor peers of TAPs are read.
+    Return None if any index belongs, or used to belong, to another kind of device. The rest of the cache
+    remains valid, because the driver reads no addresses or peers for TAP devices.
     """
     by_index = dict(before.by_index)
     for index in indexes:
         former, link = by_index.pop(index, None), _read_link(channel, index)
-        if any(one is not None and (one.kind != TAP or one.tun) for one in (former, link)):
+        if any(device is not None and (device.kind != TAP or device.tun) for device in (former, link)):
             return None
         if link is not None:
             by_index[index] = link
@@ -92,7 +99,7 @@ def read_taps(channel: Channel, before: Contents, indexes: Iterable[int]) -> Con
 
 
 def _read_link(channel: Channel, index: int) -> Link | None:
-    """The device, None where it is gone. Raises ApplyError."""
+    """Read one device from the kernel. Return None if the device no longer exists. Raises ApplyError."""
     try:
         return parse_link(channel.ask(get_link(index)))
     except OSError as error:
@@ -104,39 +111,39 @@ def _read_link(channel: Channel, index: int) -> Link | None:
 def _tx_checksum(channel: Channel, link: Link) -> bool:
     try:
         return kernel.tx_checksum(channel.fileno(), link.name)
-    except OSError:  # gone since it was listed, for which there is an event
+    except OSError:  # The device has just been deleted, and a netlink event will report that.
         return True
 
 
 def _forwards(namespace: str) -> bool:
     try:
         return run_in_namespace(namespace, kernel.forwards)
-    except OSError:  # gone since it was listed, for which there is an event
+    except OSError:  # The namespace has just been deleted, and an event will report that.
         return False
 
 
 @dataclass(frozen=True, slots=True)
 class LinkPlace:
-    """A link and its namespace."""
+    """Pairs a network device with the name of its namespace."""
 
     namespace: str
     link: Link
 
 
 def ends_by_owner(contents: Mapping[str, Contents]) -> dict[str, list[LinkPlace]]:
-    """Owner's text -> the veth ends that carry its mark, by (namespace, name)."""
-    found: dict[str, list[LinkPlace]] = defaultdict(list)
-    for namespace, inside in contents.items():
-        for link in inside.links.values():
+    """Group the veth interfaces by their ownership mark, and sort each group by namespace and name."""
+    by_owner: dict[str, list[LinkPlace]] = defaultdict(list)
+    for namespace, namespace_contents in contents.items():
+        for link in namespace_contents.links.values():
             if link.kind == "veth" and (owner := link.owner) is not None:
-                found[owner.text].append(LinkPlace(namespace, link))
-    for ends in found.values():
+                by_owner[owner.text].append(LinkPlace(namespace, link))
+    for ends in by_owner.values():
         ends.sort(key=lambda end: (end.namespace, end.link.name))
-    return found
+    return by_owner
 
 
 def are_peers(a: LinkPlace, b: LinkPlace, contents: Mapping[str, Contents]) -> bool:
-    """Whether two veth ends are the two of one pair."""
+    """Return whether two devices are the two interfaces of the same veth pair."""
     if a.link.kind != "veth" or b.link.kind != "veth":
         return False
     if (a.link.peer, b.link.peer) != (b.link.index, a.link.index):
@@ -151,7 +158,7 @@ def are_peers(a: LinkPlace, b: LinkPlace, contents: Mapping[str, Contents]) -> b
 
 
 def _unmarked_peers(ends: Sequence[LinkPlace], contents: Mapping[str, Contents]) -> Iterator[LinkPlace]:
-    """Devices in the root namespace without a mark that are the peer of one of these."""
+    """Yield the veth peers of `ends` that are in the root namespace and have no ownership mark."""
     for end in ends:
         link = contents[ROOT].by_index.get(end.link.peer)
         if link is not None and link.owner is None and are_peers(LinkPlace(ROOT, link), end, contents):
@@ -160,7 +167,11 @@ def _unmarked_peers(ends: Sequence[LinkPlace], contents: Mapping[str, Contents])
 
 @dataclass(frozen=True, slots=True)
 class Pairs:
-    """Owned veth pairs, by their owner's text. ends: devices that are owned though they have no mark."""
+    """Holds the veth pairs that vswitchctl manages.
+
+    `whole` holds the intact pairs and `broken` the damaged pairs, both keyed by owner. `ends` gives the owner
+    of each veth interface that has lost its ownership mark.
+    """
 
     whole: dict[str, VethSpec]
     broken: dict[str, tuple[VethEnd, ...]]
@@ -168,23 +179,23 @@ class Pairs:
 
 
 def pairs(contents: Mapping[str, Contents]) -> Pairs:
-    """The owned veth pairs of these namespaces."""
-    found = Pairs({}, {}, {})
+    """Find the veth pairs of vswitchctl in the given namespaces, and classify them as intact or broken."""
+    veth_pairs = Pairs({}, {}, {})
     for key, ends in ends_by_owner(contents).items():
         specs = tuple(contents[end.namespace].end(end.namespace, end.link) for end in ends)
         owner = ends[0].link.owner
         whole = len(ends) == 2 and are_peers(ends[0], ends[1], contents)
         if owner is not None and whole and all(end.link.up for end in ends):
-            found.whole[key] = VethSpec(owner, *specs)
+            veth_pairs.whole[key] = VethSpec(owner, *specs)
         else:
-            found.broken[key] = specs
-            # The peer of an owned end is owned, though its mark is gone.
-            found.ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
-    return found
+            veth_pairs.broken[key] = specs
+            # A veth interface that has lost its ownership mark still has the same owner as its peer.
+            veth_pairs.ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
+    return veth_pairs
 
 
 class Assembler:
-    """Assembles the observed state, and reuses the veth pairs while only TAPs change."""
+    """Builds the host's observed state, and caches the veth pairs as long as only TAP devices change."""
 
     def __init__(self) -> None:
         self._known: tuple[tuple[object, ...], Pairs] | None = None
@@ -192,11 +203,12 @@ class Assembler:
     def assemble(
         self, contents: Mapping[str, Contents], names: Mapping[str, Owner | None]
     ) -> ObservedNetlink:
-        """The observed state of the host from the contents of its namespaces.
+        """Build the observed state of the host from the contents of its namespaces.
 
-        names: further names under /run/netns: None for a foreign namespace, an owner for one without a mount.
+        `names` holds the other entries of /run/netns. The value is None for a namespace of another program,
+        or the owner of a file on which no namespace is mounted.
         """
-        inputs = (*contents, *(inside.but_taps for inside in contents.values()))
+        inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
         if self._known is None or self._known[0] != inputs:
             self._known = inputs, pairs(contents)
         return _assemble(contents, names, self._known[1])
@@ -216,13 +228,14 @@ def _assemble(
     for name, bridge in taps.items():
         mark = root.links[name].tap_mark
         if mark is not None:
-            # The group PLUGGED isolates a TAP from Linux bridges, and has to be set where it is in none.
-            apart = (root.links[name].group == PLUGGED) is not bool(bridge)
-            state.taps[name] = TapSpec(*mark, master=bridge, up=root.links[name].up and apart)
+            # The device group PLUGGED isolates a TAP device from Linux bridges. A TAP device must be in that
+            # group if and only if it is not a port of a Linux bridge.
+            has_correct_group = (root.links[name].group == PLUGGED) is not bool(bridge)
+            state.taps[name] = TapSpec(*mark, master=bridge, up=root.links[name].up and has_correct_group)
     state.host_ports.update(_host_ports(root))
-    for namespace, inside in contents.items():
+    for namespace, namespace_contents in contents.items():
         if namespace != ROOT:
-            state.tuns.update((namespace, tun) for tun in _tuns(inside))
+            state.tuns.update((namespace, tun) for tun in _tuns(namespace_contents))
     return ObservedNetlink(
         owned=state,
         broken=veths.broken,
@@ -239,7 +252,10 @@ def _assemble(
 
 
 def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
-    """Devices with a port that the host uses in their place: known by its name and mark."""
+    """Yield each uplink device that is shared with the host, and the veth port that the host uses.
+
+    The veth port is recognized by its name and its ownership mark.
+    """
     ports = {name: link.owner for name, link in root.links.items() if link.kind == "veth" and link.owner}
     for name, link in root.links.items() if ports else ():
         owner = ports.get(host_port(name)) if link.owner is None and link.kind != TAP else None
@@ -250,22 +266,36 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
 
 
 def _addressed(root: Contents) -> Iterator[tuple[str, Device]]:
-    """Foreign devices with their addresses; of TAPs, and devices of ours, only those that have one."""
-    none, peers = frozenset[str](), _peers(root)
+    """Yield the devices of the root namespace with their IP addresses.
+
+    TAP devices and the devices of vswitchctl are included only if they have an address.
+    """
+    empty, peers = frozenset[str](), _peers(root)
     for link in root.links.values():
-        addresses = root.everyones.get(link.index, none)
+        addresses = root.everyones.get(link.index, empty)
         if addresses or (link.owner is None and link.kind != TAP):
-            given, ends = root.given.get(link.index, none), frozenset(peers.get(link.index, none))
-            yield link.name, Device(link.kind == TAP, link.mac, link.mtu, link.up, addresses, given, ends)
+            own_addresses, peer_names = (
+                root.given.get(link.index, empty),
+                frozenset(peers.get(link.index, empty)),
+            )
+            yield (
+                link.name,
+                Device(link.kind == TAP, link.mac, link.mtu, link.up, addresses, own_addresses, peer_names),
+            )
 
 
 def _peers(root: Contents) -> Mapping[int, set[str]]:
-    """See `Device.peers`, by ifindex."""
-    found = defaultdict[int, set[str]](set)
+    """Return the names of the veth peers of each device in the root namespace, by ifindex.
+
+    The peer of a Linux bridge's port is listed under the bridge. The result is used for `Device.peers`.
+    """
+    peer_names = defaultdict[int, set[str]](set)
     for link in root.links.values():
         if link.kind == "veth" and link.peer_nsid is None and link.peer in root.by_index:
-            found[link.master if _bridge_of(root, link) else link.index].add(root.by_index[link.peer].name)
-    return found
+            peer_names[link.master if _bridge_of(root, link) else link.index].add(
+                root.by_index[link.peer].name
+            )
+    return peer_names
 
 
 def _tuns(inside: Contents) -> Iterator[TunSpec]:
@@ -284,7 +314,10 @@ def _tuns(inside: Contents) -> Iterator[TunSpec]:
 
 
 def _bridge_of(contents: Contents, link: Link) -> str:
-    """The Linux bridge that a device is a port of; Open vSwitch's kernel datapath is a master, too."""
+    """Return the name of the Linux bridge to which a device is attached, or '' if there is no bridge.
+
+    Other masters, such as the kernel datapath of Open vSwitch, are ignored.
+    """
     master = contents.by_index.get(link.master)
     return master.name if master is not None and master.kind == "bridge" else ""
 
@@ -292,10 +325,12 @@ def _bridge_of(contents: Contents, link: Link) -> str:
 def _namespaces(
     contents: Mapping[str, Contents], names: Mapping[str, Owner | None]
 ) -> dict[str, NamespaceSpec]:
-    found = {
+    specs = {
         name: NamespaceSpec(owner, loopback_up=False) for name, owner in names.items() if owner is not None
     }
-    for name, inside in contents.items():
-        if name != ROOT and (owner := inside.owner) is not None:
-            found[name] = NamespaceSpec(owner, inside.routes, loopback_up=inside.loopback_up)
-    return found
+    for name, namespace_contents in contents.items():
+        if name != ROOT and (owner := namespace_contents.owner) is not None:
+            specs[name] = NamespaceSpec(
+                owner, namespace_contents.routes, loopback_up=namespace_contents.loopback_up
+            )
+    return specs

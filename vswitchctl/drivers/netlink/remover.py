@@ -1,4 +1,4 @@
-"""Delete owned links, all at once, then owned namespaces; each only if it still carries our mark."""
+"""Delete devices in bulk and then namespaces, but only if they still have vswitchctl's ownership mark."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from vswitchctl.model.state.resources import ROOT
 
 
 class Remover(Work):
-    """Makes removals. What is already gone, or has lost our mark, is skipped without a failure."""
+    """Deletes devices and namespaces, and skips any that are missing or have lost their ownership mark."""
 
     def run(self, changes: Sequence[Change]) -> None:
         tap_plugging.give_back(self, [change for change in changes if change.kind is Kind.TAP])
         underlays.clear_underlays(self, [change for change in changes if change.kind is Kind.UNDERLAY])
         changes = [change for change in changes if change.kind not in (Kind.TAP, Kind.UNDERLAY)]
         self._dropping = {str(change.key) for change in changes if change.kind is Kind.NAMESPACE}
-        doomed: dict[LinkPlace, Change | None] = dict.fromkeys(self.unfinished())
+        to_delete: dict[LinkPlace, Change | None] = dict.fromkeys(self.unfinished())
         ends = ends_by_owner(self.host.contents)
         for change in changes:
             if change.kind is Kind.LINUX_BRIDGE:
-                doomed.update(dict.fromkeys(self._bridge(change), change))
+                to_delete.update(dict.fromkeys(self._bridge(change), change))
             elif change.kind is Kind.VETH:
-                doomed.update(dict.fromkeys(self._links(ends.get(str(change.key), [])), change))
+                to_delete.update(dict.fromkeys(self._links(ends.get(str(change.key), [])), change))
             elif change.kind is Kind.TUN:
-                doomed.update(dict.fromkeys(self._tun(change), change))
-        self.delete(host_addresses.rescued(self, doomed))
+                to_delete.update(dict.fromkeys(self._tun(change), change))
+        self.delete(host_addresses.rescued(self, to_delete))
         self.done(sum(change.kind is not Kind.NAMESPACE for change in changes))
         for change in changes:
             if change.kind is Kind.NAMESPACE:
@@ -41,28 +41,34 @@ class Remover(Work):
             yield LinkPlace(ROOT, link)
 
     def _tun(self, change: Change) -> Iterator[LinkPlace]:
-        """The TUN device to delete: it would go with its namespace, unless a process keeps that alive."""
+        """Yield the TUN device that the change deletes.
+
+        Deleting the device's namespace is not enough, because a process may keep the namespace alive.
+        """
         link = self.host.link(str(change.key), change.observed.name)
         if link is not None and link.tun is not None and link.marked == change.owner:
             yield LinkPlace(str(change.key), link)
 
     def _links(self, ends: Sequence[LinkPlace]) -> Sequence[LinkPlace]:
-        """The ends of a pair to delete: one where both are known, none in a namespace that is deleted, too.
+        """Return the interfaces that must be deleted to remove a veth pair.
 
-        A process may keep that namespace alive, so an end outside is deleted explicitly.
+        For an intact pair, one interface is enough. Interfaces in a namespace that is also being deleted are
+        skipped. A peer outside that namespace is still deleted explicitly, because a process may keep the
+        namespace alive.
         """
         staying = [end for end in ends if end.namespace not in self._dropping]
-        pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)
-        return staying[:1] if pair else staying
+        is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)
+        return staying[:1] if is_pair else staying
 
     def _drop(self, change: Change) -> None:
         name = str(change.key)
-        inside = self.host.contents.get(name)
-        owner = inside.owner if inside is not None else self.host.names.get(name)
+        contents = self.host.contents.get(name)
+        owner = contents.owner if contents is not None else self.host.names.get(name)
         if owner != change.owner:
             return
         self.touched.add(name)
-        # The channel's open sockets would keep it alive.
+        # The driver must close its netlink sockets in this namespace, because open sockets would keep the
+        # namespace alive.
         self.host.dropped.add(name)
         try:
             kernel.drop_namespace(name)

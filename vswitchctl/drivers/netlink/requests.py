@@ -1,4 +1,4 @@
-"""Batches of netlink requests for one namespace, each with its change; bulk deletion of links."""
+"""Send netlink requests in batches, record which changes fail, and delete devices in bulk."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ from vswitchctl.drivers.netlink.reader import LinkPlace
 from vswitchctl.model.state.changes import Change, Failure
 
 GROUPS = range(0x76000100, 0x7F000000)
-"""Device groups (IFLA_GROUP) for links about to be deleted: far from the small numbers that operators use."""
+"""Before a bulk deletion, the devices are moved into a device group (IFLA_GROUP) from this range.
+
+The range is far from the small group numbers that operators use.
+"""
 
 
 @dataclass(slots=True)
 class Batch:
-    """Requests for one namespace, each with its change and the part of it that it sets."""
+    """Collects netlink requests for one namespace, and records the change to which each request belongs."""
 
     changes: list[Change] = field(default_factory=list)
     requests: list[bytes] = field(default_factory=list)
@@ -28,7 +31,11 @@ class Batch:
     parts: list[str] = field(default_factory=list)
 
     def add(self, change: Change, request: bytes, tolerated: Iterable[int] = (), part: str = "") -> None:
-        """tolerated: errnos that mean that nothing is left to do. part: 'address 10.1.0.1/24'."""
+        """Append a request to the batch.
+
+        `tolerated` lists the errno values that count as success. `part` describes the request in error
+        messages, for example 'address 10.1.0.1/24'.
+        """
         self.parts.append(part)
         self.changes.append(change)
         self.requests.append(request)
@@ -36,7 +43,7 @@ class Batch:
 
 
 class Work:
-    """One call of `apply`: its failures, and the namespaces that must be read again."""
+    """Tracks the failures and the modified namespaces during one call of `NetlinkDriver.apply`."""
 
     def __init__(self, host: HostNamespaces, filters: HostFilters, progress: Callable[[int], None]) -> None:
         self.host = host
@@ -49,7 +56,7 @@ class Work:
         return list(self._failed.values())
 
     def fail(self, change: Change, text: str) -> None:
-        """Record the first failure of a change; later ones follow from it."""
+        """Record a failure of a change. Only the first failure is kept, because it causes the others."""
         self._failed.setdefault(id(change), Failure(change, text))
 
     def good(self, changes: Iterable[Change]) -> Iterator[Change]:
@@ -63,25 +70,29 @@ class Work:
         if not batch.requests:
             return
         self.touched.add(namespace)
-        answers = self.host.channels[namespace].run(batch.requests)
-        rows = zip(batch.changes, answers, batch.tolerated, batch.parts, strict=True)
+        replies = self.host.channels[namespace].run(batch.requests)
+        rows = zip(batch.changes, replies, batch.tolerated, batch.parts, strict=True)
         for change, error, tolerated, part in rows:
             if error is not None and error.errno not in tolerated:
                 self.fail(change, say(change, error) if say else refused(change, error, part))
 
     def unfinished(self) -> Iterator[LinkPlace]:
-        """Devices that were created and not marked, because a crash came between."""
-        for namespace, inside in self.host.contents.items():
-            for link in inside.links.values():
+        """Yield the devices that have no ownership mark because the daemon crashed after creating them."""
+        for namespace, contents in self.host.contents.items():
+            for link in contents.links.values():
                 if link.unfinished:
                     yield LinkPlace(namespace, link)
 
     def delete(self, doomed: Mapping[LinkPlace, Change | None]) -> None:
-        """Delete owned links with one RCU grace period, 31 ms, for all in a namespace instead of for each."""
+        """Delete the given devices with one bulk request per namespace.
+
+        The kernel then waits for one RCU grace period (31 ms) per namespace instead of per device.
+        """
         by_namespace: dict[str, dict[str, Change | None]] = defaultdict(dict)
         for located, change in doomed.items():
             by_namespace[located.namespace][located.link.name] = change
-        # The root namespace first: deleting a veth end deletes its peer.
+        # The root namespace sorts first. Deleting a veth interface there also deletes its peer in another
+        # namespace.
         for namespace in sorted(by_namespace):
             self._delete_in(namespace, by_namespace[namespace])
 
@@ -89,20 +100,22 @@ class Work:
         self.touched.add(namespace)
         group = self._free_group(namespace)
         requests = [message.set_link(name, group=group) for name in names]
-        *answers, deleted = self.host.channels[namespace].run([*requests, message.delete_group(group)])
-        for change, answer in zip(names.values(), answers, strict=True):
-            error = answer or deleted
+        *group_errors, delete_error = self.host.channels[namespace].run(
+            [*requests, message.delete_group(group)]
+        )
+        for change, group_error in zip(names.values(), group_errors, strict=True):
+            error = group_error or delete_error
             if change is not None and error is not None and error.errno != errno.ENODEV:
                 self.fail(change, refused(change, error))
 
     def _free_group(self, namespace: str) -> int:
-        inside = self.host.contents.get(namespace)
-        used = {link.group for link in inside.links.values()} if inside is not None else set()
+        contents = self.host.contents.get(namespace)
+        used = {link.group for link in contents.links.values()} if contents is not None else set()
         while (group := secrets.choice(GROUPS)) in used:
             continue
         return group
 
 
 def refused(change: Change, error: OSError, part: str = "") -> str:
-    what = f"{part} of {change.kind}" if part else change.kind
-    return f"the kernel refused {what} '{change.name}': {error.strerror}"
+    subject = f"{part} of {change.kind}" if part else change.kind
+    return f"the kernel refused {subject} '{change.name}': {error.strerror}"

@@ -1,7 +1,8 @@
-"""Move TAPs of virtual machines out of the Linux bridge where libvirt put them, and back.
+"""Move the TAP devices of VMs out of the Linux bridges where libvirt put them, and back again.
 
-libvirt owns the device. Our mark in its alias (ifalias) says that it is plugged, and into which bridge it is
-to be restored. So the mark is set first and cleared last; it ends with the device.
+libvirt owns each TAP device. vswitchctl writes a mark into the device's alias (ifalias), which records that
+vswitchctl has attached the device and names the original bridge. The mark is therefore set before the device
+is moved, and cleared after the device is restored. The mark disappears when the device is deleted.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ from vswitchctl.model.state.resources import ROOT, TapSpec
 LOG = logging.getLogger(__name__)
 
 GONE = (errno.ENODEV,)
-"""Errors for a TAP that is gone, as its machine has ended: nothing is left to do, and there is an event."""
+"""These errors mean that a TAP device no longer exists, because its VM has stopped.
+
+The errors are ignored, and a netlink event reports the deletion.
+"""
 
 
 def alias(spec: TapSpec) -> str:
@@ -32,9 +36,10 @@ def alias(spec: TapSpec) -> str:
 
 
 def take(work: Work, changes: Sequence[Change]) -> None:
-    """Mark each TAP, move it from its Linux bridge to the wanted one or none, and bring it up.
+    """Set the ownership mark of each TAP device, remove it from its Linux bridge, and bring it up.
 
-    One that is gone again is skipped.
+    If the change names another Linux bridge, the device is attached to that bridge. A device that no longer
+    exists is skipped.
     """
     batch = Batch()
     if any(not change.desired.master for change in changes):
@@ -62,11 +67,11 @@ def take(work: Work, changes: Sequence[Change]) -> None:
 
 
 def give_back(work: Work, changes: Sequence[Change]) -> None:
-    """Restore each marked TAP to its Linux bridge, if that exists.
+    """Move each TAP device back into its original Linux bridge, if the bridge still exists.
 
-    The mark is cleared only after the kernel has accepted that, so a refused move is retried. The kernel
-    refuses while the TAP is still a port of Open vSwitch's datapath, which releases no device to another
-    master (do_set_master in net/core/rtnetlink.c).
+    The ownership mark is cleared only after the move has succeeded, so a failed move is retried. The kernel
+    refuses the move while the device is still a port of the Open vSwitch datapath (do_set_master in
+    net/core/rtnetlink.c).
     """
     batch, marked = Batch(), list[Change]()
     for change in changes:
@@ -93,16 +98,16 @@ def give_back(work: Work, changes: Sequence[Change]) -> None:
     returned = {change.key for change in changes}
     remaining = (link for name, link in work.host.contents[ROOT].links.items() if name not in returned)
     if not any(link.group == PLUGGED for link in remaining):
-        with suppress(OSError):  # a kernel without nftables for bridges
+        with suppress(OSError):  # The kernel may not support nftables for bridges.
             unguard()
     work.done(len(changes))
 
 
 def _protect(work: Work, changes: Sequence[Change]) -> None:
-    """Give each TAP device its filter before the device leaves a Linux bridge or is set up.
+    """Add the ingress filter to each TAP device before the device leaves a Linux bridge or comes up.
 
-    A device that is already up and in no bridge gets its filter later in the pass. By then it is known
-    whether the device has become a port of the kernel datapath, and so needs no filter.
+    A device that is already up and in no bridge gets its filter later in the reconcile pass. By then, the
+    daemon knows whether the device has become a port of the kernel datapath, which needs no filter.
     """
     root, filters = work.host.contents[ROOT], dict[int, HostFilter]()
     for change in changes:
@@ -110,7 +115,7 @@ def _protect(work: Work, changes: Sequence[Change]) -> None:
         if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):
             continue
         if change.desired.master in root.links and root.links[change.desired.master].owner is None:
-            continue  # the device goes into another program's bridge
+            continue  # A device that joins another program's bridge gets no filter here.
         if change.desired.master:
             filters[link.index] = HostFilter.LINK_LOCAL
         elif link.master or not link.up:
@@ -133,11 +138,14 @@ def _keep_apart() -> None:
 
 
 def _master(work: Work, change: Change, link: Link) -> int | None:
-    """The ifindex of the wanted master, 0 for none, None where nothing is to be changed."""
+    """Return the ifindex of the Linux bridge that a TAP device must join.
+
+    Return 0 to detach the device from its master, or None to leave the master unchanged.
+    """
     wanted = change.desired.master
     if not wanted:
         return 0 if link.master else None
-    try:  # asked anew, since it may have been made just now
+    try:  # Query the kernel instead of the cache, because the bridge may have just been created.
         return work.host.channels[ROOT].index(wanted)
     except OSError:
         work.fail(

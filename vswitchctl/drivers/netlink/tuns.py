@@ -1,7 +1,8 @@
-"""Create TUN devices in owned namespaces, for programs that process IP packets rather than frames.
+"""Create TUN devices in vswitchctl's namespaces, for programs that process IP packets.
 
-The kernel creates a persistent one without an alias, so unmarked. But in an owned namespace, a TUN device
-with the wanted name can only be left over from a crash, so it is adopted.
+The kernel creates a persistent TUN device without an alias, so the device has no ownership mark at first. In
+a namespace of vswitchctl, an unmarked TUN device with the desired name can only be left over from a crash.
+Such a device is reused.
 """
 
 from __future__ import annotations
@@ -18,12 +19,16 @@ from vswitchctl.model.state.resources import TunSpec
 
 
 def replaced(observed: TunSpec, wanted: TunSpec) -> bool:
-    """Whether it has to be created anew: for another name, or to clear its user, which the kernel cannot."""
+    """Return whether a TUN device must be deleted and created again.
+
+    This is necessary if the name changes or the owning user is removed. The kernel cannot remove the user of
+    an existing device.
+    """
     return observed.name != wanted.name or (observed.user is not None and wanted.user is None)
 
 
 def make(work: Work, changes: Sequence[Change]) -> None:
-    """Bring the TUN device of each namespace to its desired state, from none or another."""
+    """Create or update the TUN device of each namespace in `changes`."""
     for change in changes:
         namespace, spec = str(change.key), change.desired
         if namespace not in work.host.channels:
@@ -46,7 +51,10 @@ def make(work: Work, changes: Sequence[Change]) -> None:
 
 
 def _make(spec: TunSpec, observed: TunSpec | None) -> None:
-    """Create it, or correct its user; one that is right is not opened, as its program may hold it."""
+    """Create the TUN device or correct its owning user, and turn on IP forwarding.
+
+    A device that is already correct is not opened, because another program may have it open.
+    """
     if observed is None or replaced(observed, spec) or (observed.user, observed.kept) != (spec.user, True):
         kernel.make_tun(spec.name, spec.user)
     kernel.forward()

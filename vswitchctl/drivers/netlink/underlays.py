@@ -1,9 +1,12 @@
-"""Set the address of a host's tunnel endpoint (VTEP): on the underlay device, and on its bridge if any.
+"""Set the address of a host's tunnel endpoint (VTEP) on the underlay device and the underlay bridge.
 
-The underlay device is the host's own. It gets the address, with our mark, if it lacks it; an existing one is
-kept. The bridge is for Open vSwitch's userspace datapath alone, which reads the addresses of its bridges from
-the kernel. So its device stays down, as ovs-vswitchd made it, gets no route, and is deleted with its bridge.
-Even its local routes are deleted: see `drivers/processes/tunnel_routes.py`.
+The underlay device belongs to the host. If the device lacks the address, the address is added with
+vswitchctl's ownership mark. An existing address is left unchanged.
+
+Only the userspace datapath of Open vSwitch needs the underlay bridge. That datapath reads the addresses of
+its bridges from the kernel. The bridge's kernel device only holds the address, so the device stays down, gets
+no routes and is deleted with the bridge. Even its local routes are deleted, as
+`drivers/processes/tunnel_routes.py` explains.
 """
 
 from __future__ import annotations
@@ -28,14 +31,18 @@ from vswitchctl.model.state.resources import ROOT, RouteSpec, UnderlaySpec
 from vswitchctl.time_scale import scaled
 
 LOCAL_ROUTE_SECONDS = scaled(1.0)
-"""Timeout for the local route of a new address. For IPv6 the kernel adds it after it has answered, in a work
-queue, even without duplicate address detection (addrconf_dad_work, net/ipv6/addrconf.c)."""
+"""The driver waits this many seconds for the kernel to add the local route of a new address.
+
+For IPv6, the kernel adds the route from a work queue after it has replied, even without duplicate address
+detection (addrconf_dad_work in net/ipv6/addrconf.c).
+"""
 
 
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
-    """Set addresses and routes of each underlay device as desired, whatever it has."""
-    batch, inside = Batch(), work.host.contents[ROOT]
-    bridges: dict[object, tuple[int, frozenset[str]]] = {}  # index, and the addresses that each had
+    """Give each underlay device its desired addresses and routes."""
+    batch, root = Batch(), work.host.contents[ROOT]
+    # This dictionary holds the ifindex and the previous addresses of each underlay bridge.
+    bridges: dict[object, tuple[int, frozenset[str]]] = {}
     for change in changes:
         spec: UnderlaySpec = change.desired
         names = [spec.device, *([str(change.key)] if spec.has_bridge else [])]
@@ -44,20 +51,24 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
             work.fail(change, f"device '{missing[0]}' does not exist yet")
             continue
         batch.add(change, message.set_link(spec.device, up=True))
-        device, *own = [link.index for name in names if (link := work.host.link(ROOT, name)) is not None]
-        present, marked = inside.everyones.get(device, frozenset()), inside.given.get(device, frozenset())
+        device, *bridge_indexes = [
+            link.index for name in names if (link := work.host.link(ROOT, name)) is not None
+        ]
+        present, marked = root.everyones.get(device, frozenset()), root.given.get(device, frozenset())
         set_addresses(change, device, spec.on_device - (present - marked), marked, batch)
-        for index in own:
-            present = inside.everyones.get(index, frozenset())
+        for index in bridge_indexes:
+            present = root.everyones.get(index, frozenset())
             set_addresses(change, index, spec.addresses, present, batch, routed=False)
             bridges[change.key] = index, present
         former_routes = frozenset[RouteSpec]() if change.observed is None else change.observed.kernel_routes
         _set_routes(change, former_routes, spec.kernel_routes, batch)
     work.send(ROOT, batch)
-    for change in work.good(one for one in changes if one.key in bridges):
-        index, had = bridges[change.key]
+    for change in work.good(change for change in changes if change.key in bridges):
+        index, previous_addresses = bridges[change.key]
         for address in change.desired.addresses:
-            _delete_local_route(work, change, index, address, 0 if address in had else LOCAL_ROUTE_SECONDS)
+            _delete_local_route(
+                work, change, index, address, 0 if address in previous_addresses else LOCAL_ROUTE_SECONDS
+            )
     work.done(len(changes))
 
 
@@ -75,7 +86,7 @@ def _local_route_deletion(index: int, address: str) -> bytes:
 
 
 def _delete_local_route(work: Work, change: Change, index: int, address: str, patience: float) -> None:
-    """Delete the local route of an address. patience: seconds to wait for a route that is not there yet."""
+    """Delete the local route of an address, waiting up to `patience` seconds for the route to appear."""
     request, deadline = _local_route_deletion(index, address), time.monotonic() + patience
     while (error := work.host.channels[ROOT].run([request])[0]) is not None:
         if error.errno != errno.ESRCH:
@@ -90,7 +101,7 @@ def _delete_local_route(work: Work, change: Change, index: int, address: str, pa
 
 
 def clear_underlays(work: Work, changes: Sequence[Change]) -> None:
-    """Delete the addresses and routes that underlay devices were given."""
+    """Delete the addresses and routes that vswitchctl has added to underlay devices."""
     batch = Batch()
     for change in changes:
         device = work.host.link(ROOT, change.observed.device)
@@ -105,9 +116,11 @@ def clear_underlays(work: Work, changes: Sequence[Change]) -> None:
 def _set_routes(
     change: Change, present: frozenset[RouteSpec], wanted: frozenset[RouteSpec], batch: Batch
 ) -> None:
-    """Delete stale routes and add missing ones; a delete matches only routes with our protocol number.
+    """Add requests to `batch` that delete the stale routes and add the missing routes.
 
-    Each is deleted before it is added: a route outlives its subnet's address, so a missing one may exist.
+    A deletion matches only routes with vswitchctl's protocol number. Each new route is deleted before it is
+    added. A route survives the deletion of its subnet's address, so a route that seems to be missing may
+    still exist.
     """
     for route in sorted(present ^ wanted, key=str):
         name = f"route {route.to} via {route.via}"

@@ -1,7 +1,8 @@
 """Create and change namespaces, bridges, veth pairs and routes with pipelined netlink requests.
 
-Nothing without our mark is touched. An object is marked before it is visible under its name: a namespace gets
-its alias before its name, and a new link is in the group UNFINISHED until it has its alias.
+Only objects with vswitchctl's ownership mark are changed. Each object is marked before it becomes visible. A
+namespace is marked before it gets its name, and a new device stays in the device group UNFINISHED until its
+alias contains the mark.
 """
 
 from __future__ import annotations
@@ -38,14 +39,14 @@ from vswitchctl.model.state.resources import (
 )
 
 ALIAS_MOST = 255
-"""Maximum length of an interface's alias in bytes: IFALIASZ of linux/if.h without the final NUL."""
+"""An interface alias has at most this many bytes (IFALIASZ in linux/if.h, minus the final NUL)."""
 
 NO_IPV6 = frozenset({errno.EAFNOSUPPORT, errno.EOPNOTSUPP})
-"""Errors of a kernel without IPv6, where there is no link-local address to prevent."""
+"""A kernel without IPv6 reports these harmless errors when link-local addresses are turned off."""
 
 
 class Writer(Work):
-    """Brings each resource to its desired state, whatever exists. Veth pairs are kept where possible."""
+    """Creates or updates kernel objects to match the desired state, and reuses veth pairs if possible."""
 
     def run(self, changes: Sequence[Change]) -> None:
         by_kind: dict[Kind, list[Change]] = defaultdict(list)
@@ -55,7 +56,8 @@ class Writer(Work):
                 self.done(1)
             else:
                 by_kind[change.kind].append(change)
-        if by_kind.keys() <= {Kind.TAP}:  # a guest that starts waits for it
+        # Skip the other steps if only TAP devices change, because a starting VM is waiting for its network.
+        if by_kind.keys() <= {Kind.TAP}:
             tap_plugging.take(self, by_kind[Kind.TAP])
             return
         self._wanted_routes: dict[str, tuple[Change, frozenset[RouteSpec]]] = {}
@@ -71,8 +73,6 @@ class Writer(Work):
         host_addresses.take_over(self, by_kind[Kind.HOST_PORT])
         self._set_routes()
         self.done(len(by_kind[Kind.NAMESPACE]))
-
-    # -- namespaces --------------------------------------------------------------------------------------
 
     def _namespaces(self, changes: Sequence[Change]) -> None:
         new = []
@@ -92,7 +92,10 @@ class Writer(Work):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
 
     def _make_namespaces(self, changes: Sequence[Change]) -> None:
-        """Create namespaces; run in a thread of its own, since setns(2) moves the thread into each."""
+        """Create the namespaces that the changes describe.
+
+        Call this method in a separate thread, because setns(2) moves the calling thread into each namespace.
+        """
         with closing(NewNamespaces(len(changes))) as new:
             for change in changes:
                 name = str(change.key)
@@ -105,9 +108,10 @@ class Writer(Work):
                     self.fail(change, refused(change, error))
 
     def _adopt(self, descriptor: int, name: str, spec: NamespaceSpec) -> Channel:
-        """Moves the calling thread into a new namespace, marks it, then names it. Raises OSError.
+        """Enter a new namespace, set its ownership mark, name it, and return a channel to it.
 
-        Its channel reports no events yet: those of the devices that it gets would all be our own.
+        The channel is not subscribed to events yet, because the first events would only report the driver's
+        own changes. Raises OSError.
         """
         with ExitStack() as opened, ExitStack() as unfinished:
             opened.callback(os.close, descriptor)
@@ -123,32 +127,31 @@ class Writer(Work):
         return channel
 
     def _number(self, descriptor: int) -> int | None:
-        """Assign a namespace an id (nsid) in the driver's own."""
+        """Assign an ID (nsid) to a namespace, and return the ID. The ID is valid in the root namespace."""
         root = self.host.channels[ROOT]
         (error,) = root.run([message.new_nsid(descriptor)])
         if error is not None and error.errno != errno.EEXIST:
             raise error
         return parse_nsid(root.ask(message.get_nsid(descriptor)))
 
-    # -- links -------------------------------------------------------------------------------------------
-
     def _place(self, bridges: Sequence[Change], veths: Sequence[Change]) -> Placement:
         placement = place(self.host, bridges, veths)
-        kept = {end for pair in placement.pairs.values() for end in pair}
-        for left in self.unfinished():
-            # A crash may also come between marking the one end and the other.
-            if left not in kept:
-                placement.doomed.setdefault(left, None)
+        reused = {end for pair in placement.pairs.values() for end in pair}
+        for unmarked in self.unfinished():
+            # A crash may have left one interface of a veth pair without its ownership mark. Keep that
+            # interface if the pair is reused.
+            if unmarked not in reused:
+                placement.doomed.setdefault(unmarked, None)
         for change, reason in placement.refused:
             self.fail(change, reason)
         return placement
 
     def _linux_bridges(self, changes: Sequence[Change]) -> None:
-        made, batch = Batch(), Batch()
+        creations, batch = Batch(), Batch()
         for change in self.good(changes):
             if id(change) not in self._placement.bridges:
-                made.add(change, message.new_bridge(str(change.key), change.desired.mtu))
-        self.send(ROOT, made, taken)
+                creations.add(change, message.new_bridge(str(change.key), change.desired.mtu))
+        self.send(ROOT, creations, taken)
         self._protect({str(change.key): HostFilter.ALL for change in self.good(changes)})
         for change in self.good(changes):
             spec: LinuxBridgeSpec = change.desired
@@ -163,11 +166,11 @@ class Writer(Work):
         self.done(len(changes))
 
     def _bridges_there(self, changes: Sequence[Change]) -> None:
-        """Collect the Linux bridges that links may be attached to: all but those that failed."""
+        """Record the Linux bridges that veth interfaces may join, omitting bridges whose change failed."""
         links = self.host.contents[ROOT].links.values()
-        there = {link.name for link in links if link.kind == "bridge"}
-        good = {str(change.key) for change in self.good(changes)}
-        self._masters = there - {str(change.key) for change in changes} | good
+        existing = {link.name for link in links if link.kind == "bridge"}
+        succeeded = {str(change.key) for change in self.good(changes)}
+        self._masters = existing - {str(change.key) for change in changes} | succeeded
 
     def _veths(self, changes: Sequence[Change]) -> None:
         ready = [change for change in self.good(changes) if self._has_its_place(change)]
@@ -177,7 +180,8 @@ class Writer(Work):
         for change in self.good(ready):
             for end in _ends(change):
                 self._set_end(change, end, batches[end.namespace])
-        # The root namespace comes first, so that a link has a carrier when the end inside comes up.
+        # The root namespace sorts first, so a veth interface in another namespace has a carrier as soon as it
+        # comes up.
         for namespace in sorted(batches):
             self.send(namespace, batches[namespace])
         for change in self.good(ready):
@@ -186,15 +190,16 @@ class Writer(Work):
         self.done(len(changes))
 
     def _end_filters(self, changes: Sequence[Change]) -> Iterator[tuple[str, HostFilter]]:
-        """Yield the name and the filter of each veth end in the root namespace that needs a filter.
+        """Yield the name and the ingress filter of each veth interface that needs a filter.
 
-        An end that will become a port of the kernel datapath needs the filter until it is that port.
+        Only interfaces in the root namespace are filtered. An interface that will join the kernel datapath
+        needs the filter until it has joined.
         """
         root = self.host.contents[ROOT]
         for change in self.good(changes):
-            kept = self._placement.pairs.get(id(change), ())
+            reused = self._placement.pairs.get(id(change), ())
             ports = {
-                end.link.name for end in kept if end.namespace == ROOT and is_kernel_port(root, end.link)
+                end.link.name for end in reused if end.namespace == ROOT and is_kernel_port(root, end.link)
             }
             for end in () if is_host_port(change.owner) else _ends(change):
                 if end.namespace == ROOT and end.name not in ports:
@@ -209,7 +214,10 @@ class Writer(Work):
         self.filters.prepare(by_index)
 
     def _has_its_place(self, change: Change) -> bool:
-        """Whether the namespaces of both ends exist and are owned, and their Linux bridges exist."""
+        """Check that the namespaces and Linux bridges of a veth pair exist, and record a failure if not.
+
+        The namespaces must be managed by vswitchctl.
+        """
         for end in _ends(change):
             if end.namespace not in self.host.channels:
                 self.fail(
@@ -243,8 +251,8 @@ class Writer(Work):
                     self.fail(change, f"cannot open namespace '{second.namespace}': {error.strerror}")
                     continue
                 peer = message.VethPeer(second.name, second.mtu, second.mac, descriptor)
-                made = message.new_veth(first.name, first.mtu, first.mac, peer)
-                batches[first.namespace].add(change, made)
+                request = message.new_veth(first.name, first.mtu, first.mac, peer)
+                batches[first.namespace].add(change, request)
                 self.touched.add(second.namespace)
             for namespace, batch in batches.items():
                 self.send(namespace, batch, taken)
@@ -273,27 +281,27 @@ class Writer(Work):
             end.name,
             alias=change.desired.owner.alias,
             up=True,
-            # A new end was made with these.
+            # A new veth interface already got its MTU and MAC address when it was created.
             mtu=end.mtu if before is not None else None,
             mac=end.mac if before is not None else None,
             master=0 if before is not None and before.master and master is None else master,
             group=0,
         )
         batch.add(change, attributes)
-        there = before.addresses if before is not None else frozenset[str]()
-        set_addresses(change, index, end.addresses, there, batch)
+        current_addresses = before.addresses if before is not None else frozenset[str]()
+        set_addresses(change, index, end.addresses, current_addresses, batch)
 
     def _before(self, change: Change, end: VethEnd) -> VethEnd | None:
-        """The end as last read, None where the pair is new."""
-        kept = self._placement.pairs.get(id(change))
-        if kept is None:
+        """Return the cached state of a veth interface, or None if the pair has just been created."""
+        reused = self._placement.pairs.get(id(change))
+        if reused is None:
             return None
-        found = kept[0] if end == change.desired.a else kept[1]
-        return self.host.contents[end.namespace].end(end.namespace, found.link)
+        located = reused[0] if end == change.desired.a else reused[1]
+        return self.host.contents[end.namespace].end(end.namespace, located.link)
 
     def _set_checksum(self, change: Change, end: VethEnd) -> None:
-        kept = self._placement.pairs.get(id(change))
-        if kept is None and end.tx_checksum:
+        reused = self._placement.pairs.get(id(change))
+        if reused is None and end.tx_checksum:
             return
         try:
             kernel.set_tx_checksum(self.host.channels[end.namespace].fileno(), end.name, end.tx_checksum)
@@ -303,55 +311,63 @@ class Writer(Work):
             )
 
     def _replace_tuns(self, changes: Sequence[Change]) -> None:
-        """Delete TUN devices that have to be created anew."""
-        doomed: dict[LinkPlace, Change | None] = {}
+        """Delete the TUN devices that must be recreated."""
+        to_delete: dict[LinkPlace, Change | None] = {}
         for change in changes:
             if change.observed is not None and tuns.replaced(change.observed, change.desired):
                 link = self.host.link(str(change.key), change.observed.name)
                 if link is not None and link.marked == change.observed.owner:
-                    doomed[LinkPlace(str(change.key), link)] = change
-        self.delete(doomed)
-
-    # -- routes ------------------------------------------------------------------------------------------
+                    to_delete[LinkPlace(str(change.key), link)] = change
+        self.delete(to_delete)
 
     def _set_routes(self) -> None:
-        """Set routes, after the links: a route needs its gateway's subnet, and is deleted with its device."""
+        """Add and delete routes in the namespaces.
+
+        This step must run after the devices are configured. A route needs an address in its gateway's subnet,
+        and the kernel deletes a route together with its device.
+        """
         for namespace in self.touched - {ROOT} - self._wanted_routes.keys():
             if namespace in self.host.contents and self.host.contents[namespace].routes:
                 self._keep_routes(namespace, self.host.contents[namespace])
         for namespace, (change, wanted) in self._wanted_routes.items():
-            there = self._routes_now(namespace) if wanted or namespace in self.host.contents else frozenset()
+            current_routes = (
+                self._routes_now(namespace) if wanted or namespace in self.host.contents else frozenset()
+            )
             batch = Batch()
-            for spec in sorted(there - wanted, key=_after_gateway, reverse=True):
+            for spec in sorted(current_routes - wanted, key=_after_gateway, reverse=True):
                 batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _route(spec))
-            # A gateway outside the subnet needs a route to itself, which operators may have added by hand.
-            by_hand = any(not spec.via for spec in wanted)
-            devices = self._devices(namespace) if by_hand and wanted - there else {}
-            for spec in sorted(wanted - there, key=_after_gateway):
+            # A gateway outside the subnet needs an on-link route. An operator may already have added the
+            # routes manually, so existing routes are replaced in that case.
+            has_on_link_route = any(not spec.via for spec in wanted)
+            devices = self._devices(namespace) if has_on_link_route and wanted - current_routes else {}
+            for spec in sorted(wanted - current_routes, key=_after_gateway):
                 if spec.to == "::/0":
-                    # Each device may have learned a route with the same metric, which would cause EEXIST.
+                    # Delete the default routes that the devices have learned from router advertisements. Such
+                    # a route may have the same metric as the new route, which would cause EEXIST.
                     for _ in self._devices(namespace):
                         batch.add(
                             change, message.delete_advertised_default_route(), {errno.ESRCH}, _route(spec)
                         )
-                added = message.route(spec, add=True, device=devices.get(spec.device, 0), replace=by_hand)
-                batch.add(change, added, part=_route(spec))
+                request = message.route(
+                    spec, add=True, device=devices.get(spec.device, 0), replace=has_on_link_route
+                )
+                batch.add(change, request, part=_route(spec))
             self.send(namespace, batch)
 
     def _keep_routes(self, namespace: str, before: Contents) -> None:
-        """Restore routes that the kernel dropped while an interface was created anew."""
+        """Restore the routes that the kernel deleted when an interface was recreated."""
         lost = sorted(before.routes - self._routes_now(namespace), key=str)
-        # A route that cannot be restored shows as drift when the namespace is read next.
+        # Errors are ignored here, because the next read of the namespace detects any missing route.
         self.host.channels[namespace].run([message.route(spec, add=True) for spec in lost])
 
     def _devices(self, namespace: str) -> dict[str, int]:
-        """Name -> ifindex of the devices that exist now."""
+        """Read the devices of a namespace from the kernel, and return their ifindexes by name."""
         links = map(parse_link, self.host.channels[namespace].dump(rtnl.RTM_GETLINK))
         return {link.name: link.index for link in links}
 
     def _routes_now(self, namespace: str) -> frozenset[RouteSpec]:
-        found = map(parse_route, self.host.channels[namespace].dump(rtnl.RTM_GETROUTE))
-        return frozenset(spec for spec in found if spec is not None)
+        routes = map(parse_route, self.host.channels[namespace].dump(rtnl.RTM_GETROUTE))
+        return frozenset(spec for spec in routes if spec is not None)
 
 
 def _ends(change: Change) -> tuple[VethEnd, VethEnd]:
@@ -364,7 +380,10 @@ def _loopback(spec: NamespaceSpec) -> bytes:
 
 
 def _descriptor(home: VethEnd, end: VethEnd, opened: dict[str, int]) -> int | None:
-    """A descriptor of the end's namespace, opened once; None where it is that of `home`."""
+    """Return a file descriptor for the namespace of the veth interface `end`.
+
+    Return None if the peer interface `home` is in the same namespace. `opened` caches the descriptors.
+    """
     if end.namespace == home.namespace:
         return None
     if end.namespace not in opened:
@@ -380,7 +399,7 @@ def _namespace_taken(name: str) -> str:
 
 
 def _after_gateway(spec: RouteSpec) -> tuple[bool, str]:
-    """Sort key of routes in the order of creation: a gateway's own route comes first."""
+    """Return a sort key that puts on-link routes before routes that use a gateway."""
     return bool(spec.via), str(spec)
 
 
