@@ -1,1 +1,1 @@
-"""OVSDB driver: Open vSwitch's configuration database."""
+"""Read and change the configuration database (OVSDB) of Open vSwitch."""

@@ -1,4 +1,7 @@
-"""Bonds of an owned port: ovs-vswitchd.conf.db(5), "Bonding Configuration" and "Link Aggregation Control"."""
+"""Read and write the bond settings of a port in the Open vSwitch database.
+
+See "Bonding Configuration" and "Link Aggregation Control" in ovs-vswitchd.conf.db(5).
+"""
 
 from __future__ import annotations
 
@@ -10,15 +13,18 @@ from vswitchctl.model.state.bond import BondMember, BondState
 from vswitchctl.model.state.resources import BondSpec
 
 LACP: Final = {"lacp-time": "fast", "lacp-fallback-ab": "true"}
-"""Port.other_config with LACP: the other switch is asked for a message each second, and counts as lost after
-three. One without LACP is sent to by a single member, as active-backup does; else it would get nothing."""
+"""A bond that uses LACP has these entries in Port.other_config.
+
+The partner switch must send an LACP message every second, and is considered lost after three seconds. If the
+partner does not support LACP, the bond falls back to active-backup mode instead of sending nothing.
+"""
 
 
 def set_bond(row: Any, bond: BondSpec | None) -> None:
-    """Write the columns of a Port; none for a port that is no bond."""
+    """Write the bond settings to a Port row, or clear them if `bond` is None."""
     lacp = bond is not None and bond.lacp != "off"
-    others = {key: value for key, value in row.other_config.items() if key not in LACP}
-    wanted = {**others, **(LACP if lacp else {})}
+    other_settings = {key: value for key, value in row.other_config.items() if key not in LACP}
+    wanted = {**other_settings, **(LACP if lacp else {})}
     if row.other_config != wanted:
         row.other_config = wanted
     for column, value in (("bond_mode", bond and bond.mode), ("lacp", bond and bond.lacp)):
@@ -28,41 +34,49 @@ def set_bond(row: Any, bond: BondSpec | None) -> None:
 
 
 def parse_bond(row: Any, interfaces: Sequence[Any]) -> BondSpec | None:
-    """The bond of a Port; None for one with an interface of its own name."""
+    """Return the bond settings of a Port row, or None if the port is not a bond.
+
+    A port is not a bond if it has an interface with the same name as the port.
+    """
     names = {interface.name for interface in interfaces}
     if row.name in names:
         return None
     lacp = only(row.lacp) or "off"
-    whole = lacp == "off" or LACP.items() <= row.other_config.items()
-    return BondSpec(tuple(sorted(names)), only(row.bond_mode) or "", lacp if whole else "")
+    has_lacp_settings = lacp == "off" or LACP.items() <= row.other_config.items()
+    return BondSpec(tuple(sorted(names)), only(row.bond_mode) or "", lacp if has_lacp_settings else "")
 
 
 def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState:
-    """What ovs-vswitchd reports of a bond. It names the active member by its MAC address."""
+    """Return the state of a bond and its members, as ovs-vswitchd reports it.
+
+    ovs-vswitchd identifies the active member by its MAC address.
+    """
     active = only(row.bond_active_slave)
-    there = {interface.name: interface for interface in interfaces}
+    by_name = {interface.name: interface for interface in interfaces}
     return BondState(
         bond.mode,
         tuple(
             BondMember(
                 name,
-                only(there[name].link_state) == "up",
-                None if bond.lacp == "off" else bool(only(there[name].lacp_current)),
+                only(by_name[name].link_state) == "up",
+                None if bond.lacp == "off" else bool(only(by_name[name].lacp_current)),
             )
             for name in bond.members
         ),
-        next((name for name in bond.members if active and only(there[name].mac_in_use) == active), ""),
+        next((name for name in bond.members if active and only(by_name[name].mac_in_use) == active), ""),
     )
 
 
 def without_link(interfaces: Iterable[Any]) -> bool | None:
-    """See `ObservedOvs.down`, of a device or bond: None while one of its devices has a link.
+    """Return the link status of a port or bond, in the encoding of `ObservedOvs.down`.
 
-    A device that is gone has no link state, and -1 as its number: it may come, as after a boot.
+    The result is None if any device has a link. Otherwise, the result is True if a device is down, and False
+    if a device is missing. A missing device has no link state and the OpenFlow port number -1. Such a device
+    may still appear, for example after a boot.
     """
-    states = {only(one.link_state) for one in interfaces}
+    states = {only(interface.link_state) for interface in interfaces}
     if "up" in states:
         return None
     if "down" in states:
         return True
-    return False if any(only(one.ofport) == -1 for one in interfaces) else None
+    return False if any(only(interface.ofport) == -1 for interface in interfaces) else None

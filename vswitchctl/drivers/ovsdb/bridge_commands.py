@@ -1,4 +1,4 @@
-"""The ovsdbapp commands that create, correct and delete bridges."""
+"""Define the ovsdbapp commands that create, update and delete bridges."""
 
 from __future__ import annotations
 

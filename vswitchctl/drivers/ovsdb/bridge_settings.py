@@ -12,29 +12,34 @@ from vswitchctl.model.state.resources import Owner, carries_bond, carries_tunnel
 DISABLED_FEATURES: Final = ("stp_enable", "rstp_enable", "mcast_snooping_enable")
 
 OPENFLOW: Final = "OpenFlow14"
-"""The protocol version of our sessions, which a bridge's `protocols` must include."""
+"""The daemon uses this OpenFlow version, so a bridge's `protocols` column must allow it."""
 
 
 def datapath_id(owner: Owner, bridge: str) -> str:
-    """A stable datapath id, 16 hexadecimal digits.
+    """Return a stable datapath ID for a bridge, as 16 hexadecimal digits.
 
-    By default it follows the lowest MAC address among the ports, and every change of it makes ovs-vswitchd
-    drop the bridge's OpenFlow connections (ofproto_set_datapath_id). An underlay's id does not depend on its
-    owner, which changes with the topologies that share it.
+    By default, Open vSwitch derives the ID from the lowest MAC address among the ports. Whenever the ID
+    changes, ovs-vswitchd drops the bridge's OpenFlow connections (ofproto_set_datapath_id).
+
+    The ID of an underlay bridge does not depend on the owner, because several topologies share that bridge
+    and its owner can change.
     """
     scope = "underlay" if carries_tunnels(owner) else owner.text
     return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
 
 
 def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
-    """The managed keys of Bridge.other_config; all others are the user's."""
+    """Return the entries of Bridge.other_config that vswitchctl manages. Users may set other keys."""
     config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
-    # The bridge of a bond passes on what any other uplink would, BPDUs too.
+    # A bridge that holds a bond must forward the same frames as any other uplink, including BPDUs.
     return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
 
 
 MAC_AGEING: Final = "mac-aging-time"
-"""Bridge.other_config: seconds; managed where a bridge `carries_bond`."""
+"""This key of Bridge.other_config sets the MAC ageing time in seconds.
+
+vswitchctl manages the key only on bridges that hold a bond.
+"""
 
 
 def bridge_drift(row: Any, owner: Owner, name: str) -> Iterator[str]:

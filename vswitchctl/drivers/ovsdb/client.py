@@ -1,7 +1,8 @@
-"""A client of ovsdb-server (RFC 7047): one thread keeps a replica of a database, and writes to it.
+"""Implement an OVSDB client (RFC 7047) whose thread maintains a replica and sends transactions.
 
-Other threads read the replica under `lock`, and pass transactions to it through ovsdbapp's queue. Every wait
-has a timeout, and none holds the lock. ovs' session reconnects by itself.
+Other threads read the replica while they hold `lock`, and submit transactions through ovsdbapp's queue. Every
+wait of a caller has a timeout, and the lock is not held during a wait. The library `ovs` reconnects
+automatically.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ from vswitchctl.errors import Unreachable, VswitchctlError
 LOG = logging.getLogger(__name__)
 
 MIN_BACKOFF_MS = 1000
-"""Back-off between two attempts to connect; the minimum of ovs/reconnect.py."""
+"""The client waits this many milliseconds before it reconnects. ovs/reconnect.py allows no less."""
 
 
 class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
-    """The replicated rows. identity: shown to the server where the remote has TLS."""
+    """Holds the replicated rows of a database. `identity` is the client certificate for TLS."""
 
     _session: Any
 
@@ -38,17 +39,21 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
         max_backoff_ms: int = MIN_BACKOFF_MS,
         max_bytes: int = 0,
     ) -> None:
-        """max_bytes: received on one connection, after which it ends; 0 for no limit."""
+        """Create the replica. A connection is closed after it has received `max_bytes` bytes.
+
+        If `max_bytes` is 0, there is no limit.
+        """
         use_poll()
         use_quick_rows()
         schema.register_all()
-        super().__init__(remote, schema, leader_only=False)  # other members forward writes to the leader
+        # Any member of a cluster can serve this client, because followers forward writes to the leader.
+        super().__init__(remote, schema, leader_only=False)
         self._session = adopt(self._session, max_bytes)
         self._session.reconnect.set_backoff(MIN_BACKOFF_MS, max_backoff_ms)
         self.identity = identity
 
     def cooperative_yield(self) -> None:
-        """Do nothing: ovsdbapp sleeps here for every row, which only green threads need."""
+        """Do nothing. ovsdbapp would sleep here after every row, which only green threads need."""
 
     def run(self) -> bool:
         with self.identity.shown():
@@ -62,19 +67,20 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
 
     @property
     def in_step(self) -> bool:
-        """Whether it is connected and the replica complete."""
+        """Return whether the client is connected and has received the whole database."""
         return bool(self.is_connected() and self.state == self.IDL_S_MONITORING)
 
     def try_next_server(self) -> None:
-        """Reconnect to another server, where there is one."""
+        """Reconnect to the next server, if more than one server is configured."""
         if self._session.get_num_of_remotes() > 1:
             self.force_reconnect()
 
 
 class Client(connection.Connection):  # type: ignore[misc]
-    """The thread of one replica. name: of the database, for messages.
+    """Runs the thread that maintains one database replica.
 
-    If `waits_for_reconnect` is false, a transaction fails as soon as the connection is lost.
+    `name` identifies the database in messages. If `waits_for_reconnect` is false, a transaction fails as soon
+    as the connection is lost.
     """
 
     waits_for_reconnect = True
@@ -85,22 +91,29 @@ class Client(connection.Connection):  # type: ignore[misc]
         self.name = name
 
     def events(self) -> Iterable[Callable[[], None] | None]:
-        """Callbacks that are due after a change. This is called with the lock, and they without."""
+        """Return the callbacks to run after the replica has been updated.
+
+        This method is called with the lock held. The callbacks run after the lock has been released.
+        """
         return ()
 
     def unreachable(self, consequence: str = "", seconds: float | None = None) -> Unreachable:
-        """The error after a timeout. seconds: its length, where it is not the usual."""
+        """Return the error that reports an unreachable database.
+
+        `seconds` is the timeout that expired, if it differs from the default timeout.
+        """
         raise NotImplementedError
 
     def refusal(self, txn: idl.Transaction) -> VswitchctlError:
-        """The error of a refused transaction, for when no concurrent change follows that explains it.
+        """Return the error for a transaction that the server has refused.
 
-        Raises it at once where none could.
+        The caller raises the error unless a concurrent change arrives and justifies a retry. If no concurrent
+        change could have caused the refusal, this method raises the error itself.
         """
         raise NotImplementedError
 
     def start(self) -> None:
-        """Start the thread; unlike ovsdbapp's it does not wait, for the server may start later."""
+        """Start the connection's thread without waiting for the server, which may start later."""
         self.is_running = True
         self.thread = Thread(target=self.run, name=self.name, daemon=True)
         self.thread.start()
@@ -125,7 +138,10 @@ class Client(connection.Connection):  # type: ignore[misc]
         self.txns.task_done()
 
     def block(self, until: float | None = None) -> None:
-        """Wait without the lock for the server or a caller, or until the time `until`."""
+        """Wait for data from the server, without holding the lock.
+
+        The wait also ends at the time `until` or, if `until` is None, when a transaction is queued.
+        """
         poller = Poller()
         self.idl.wait(poller)
         if until is None:
@@ -135,11 +151,14 @@ class Client(connection.Connection):  # type: ignore[misc]
         poller.block()
 
     def pump(self) -> None:
-        """Process what the server sent, and wake waiting threads. For the connection's thread only."""
+        """Process the messages from the server, and wake the waiting threads.
+
+        Only the connection's thread may call this method.
+        """
         with self.updated:
             try:
                 self.idl.run()
-            except Exception:  # whatever it was, the replica may have missed an update
+            except Exception:  # After any exception, the replica may have missed an update.
                 LOG.exception(
                     (
                         "the daemon could not process an update from %s, and will read the whole database "
@@ -154,15 +173,18 @@ class Client(connection.Connection):  # type: ignore[misc]
             self.call(callback)
 
     def call(self, callback: Callable[[], None] | None) -> None:
-        """Call it without the lock."""
+        """Run a callback and log any exception that it raises. The caller must not hold the lock."""
         if callback is not None:
             try:
                 callback()
-            except Exception:  # a defect in the callback must not end the replica's thread
+            except Exception:  # A bug in the callback must not stop the replica's thread.
                 LOG.exception("a callback failed while it handled an update from %s", self.name)
 
     def close(self) -> None:
-        """End the thread and the connection, after the write under way. Queued writes get Unreachable."""
+        """Stop the thread and close the connection once the current transaction has ended.
+
+        Transactions that are still queued fail with Unreachable.
+        """
         with self.updated:
             self.is_running = False
             self.updated.notify_all()

@@ -1,7 +1,7 @@
-"""The parts that the commands for bridges and ports share: an index of rows, and the ownership checks.
+"""Provide the row index and the ownership checks that the bridge and port commands share.
 
-ovsdbapp's own commands for bridges and ports do not check a row's owner. They also search the tables for
-each name, so the cost of a transaction would grow with the square of its ports.
+ovsdbapp's own commands for bridges and ports do not check a row's owner. They also search the tables for each
+name, so the cost of a transaction would grow with the square of the number of ports.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 
 
 class RowIndex:
-    """The bridges, ports and interfaces by name, including the changes of the transaction so far."""
+    """Indexes the bridges, ports and interfaces by name, including the transaction's pending changes."""
 
     def __init__(self, txn: Any, tables: Any, snapshot: Snapshot, changes: Sequence[Change]) -> None:
         self._txn, self._tables = txn, tables
@@ -61,7 +61,7 @@ class RowIndex:
 
 
 class IndexRowsCommand(Command):
-    """Begins each attempt of a transaction. Its result is the `RowIndex` that the later commands use."""
+    """Builds the `RowIndex` for the later commands. This command runs first in each transaction attempt."""
 
     def __init__(
         self, api: DatabaseApi, read_snapshot: Callable[[], Snapshot], changes: Sequence[Change]
@@ -96,7 +96,10 @@ class ChangeCommand(Command):
         raise NotImplementedError
 
     def require_owned(self, row: Any, description: str) -> None:
-        """Raise Conflict unless the row has the observed owner or, as after a retry, the desired owner."""
+        """Raise Conflict unless the row belongs to the previous or the new owner named in the change.
+
+        The row may already have the new owner if the transaction is being retried.
+        """
         row.verify("external_ids")
         owner = mark(row)
         if owner is None:
@@ -141,7 +144,10 @@ def interface_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
 
 
 def _released_bond_members(changes: Sequence[Change]) -> set[str]:
-    """Return the devices that leave a remaining bond. Another port may use them in the same transaction."""
+    """Return the devices that are removed from a bond while the bond itself remains.
+
+    Another port may use these devices in the same transaction.
+    """
     return {
         name
         for change in changes

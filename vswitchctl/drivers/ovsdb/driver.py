@@ -1,4 +1,4 @@
-"""The OVSDB driver: reads bridges and ports from a live replica, and changes them in one transaction."""
+"""Read Open vSwitch bridges and ports from a database replica, and change them in transactions."""
 
 from __future__ import annotations
 
@@ -36,15 +36,18 @@ from vswitchctl.model.state.resources import ObservedOvs, PortKey, PortQueue
 from vswitchctl.time_scale import scaled
 
 Progress = Callable[[int], None]
-"""Called with the number of further changes done."""
+"""A progress callback receives the number of changes completed since its previous call."""
 
 CALL_SECONDS: Final = scaled(10.0)
-"""Timeout of one call, after which the database counts as unreachable."""
+"""The database is considered unreachable if a call takes longer than this many seconds."""
 
 _ONE_ROW_ERRORS: Final = frozenset(
     {"constraint violation", "domain error", "range error", "referential integrity violation"}
 )
-"""Errors of RFC 7047 sections 4.1.3 and 5.2 that a single row causes: without it the transaction succeeds."""
+"""A single bad row can cause these errors (RFC 7047 sections 4.1.3 and 5.2).
+
+The rest of the transaction can succeed if it is retried without that row.
+"""
 
 _COMMANDS: Final[Mapping[tuple[Action, Kind], type[ChangeCommand]]] = {
     (Action.REMOVE, Kind.PORT): DeletePortCommand,
@@ -60,13 +63,18 @@ _ORDER: Final = (DeletePortCommand, DeleteBridgeCommand, SetBridgeCommand, SetPo
 
 
 class OvsdbDriver:
-    """Bridges and ports of Open vSwitch at `remote` ('unix:/run/openvswitch/db.sock', or a function for it).
+    """Reads and changes the bridges and ports in an Open vSwitch database.
 
-    Connects and reconnects by itself; without a connection, calls raise Unreachable. Thread-safe.
-    on_change: called in another thread after any change of the replica, and on every connect and loss.
-    on_transaction(seconds, done): called after each transaction, in the caller's thread.
-    topologies: those with owned objects there, if another vswitchctl may use the switch, too; None: all.
-    pki_dir: has the certificate for a remote with TLS.
+    The driver connects and reconnects automatically. Calls raise Unreachable while there is no connection.
+    The class is thread-safe.
+
+    - `remote` is an address such as 'unix:/run/openvswitch/db.sock', or a function that returns the address.
+    - `on_change` is called in another thread whenever the replica changes, connects or disconnects.
+    - `on_transaction` is called in the caller's thread after each transaction. It receives the duration in
+      seconds and whether the transaction succeeded.
+    - `topologies` limits the driver to the objects of these topologies, for a switch that another vswitchctl
+      may also use. None means all topologies.
+    - `pki_dir` contains the client certificate for a TLS connection.
     """
 
     def __init__(
@@ -91,7 +99,10 @@ class OvsdbDriver:
         self._api = DatabaseApi(self._database)
 
     def read(self) -> ObservedOvs:
-        """The observed state; the same object as last time where nothing changed. Raises Unreachable."""
+        """Return the current bridges and ports. Raises Unreachable.
+
+        If nothing has changed, the result is the same object as in the previous call.
+        """
         observed = self._current().observed
         if self._topologies is None:
             return observed
@@ -99,31 +110,37 @@ class OvsdbDriver:
 
     @property
     def connected(self) -> bool:
-        """Whether the replica is connected and complete."""
+        """Return whether the driver is connected and has received the whole database."""
         return bool(self._database.idl.in_step)
 
     @property
     def version(self) -> str:
-        """The version of ovs-vswitchd, e.g. '3.1.0'; '' until it ran once. Raises Unreachable."""
+        """Return the version of ovs-vswitchd, such as '3.1.0'. Raises Unreachable.
+
+        The version is empty if ovs-vswitchd has never run.
+        """
         return self._current().version
 
     def system_datapath(self) -> bool:
-        """Whether bridges there use the kernel's datapath, judged by existing ones: for a remote machine.
+        """Infer from its existing bridges whether a remote switch uses the kernel datapath.
 
         Raises Unreachable.
         """
         return self._current().system_datapath
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
-        """Make changes of kinds BRIDGE and PORT in one transaction, without those that are refused.
+        """Apply changes to bridges and ports, and return a failure for each refused change.
 
-        Does not wait for ovs-vswitchd: see `wait_ofports` and `wait_applied`. Raises Unreachable, in which
-        case any part may have been applied: read again.
+        The changes are written in one transaction, which is split only to isolate a bad row. This method does
+        not wait for ovs-vswitchd to apply the changes. Use `wait_ofports` or `wait_applied` for that.
+
+        Raises Unreachable. Some changes may have been applied in that case, so the caller must read the state
+        again.
         """
         failures = self._delete_queues(changes)
         if failures:
-            left = {id(failure.change) for failure in failures}
-            changes = [change for change in changes if id(change) not in left]
+            failed_ids = {id(failure.change) for failure in failures}
+            changes = [change for change in changes if id(change) not in failed_ids]
         pending = [_in_order(changes)] if changes else []
         while pending:
             batch = pending.pop()
@@ -134,40 +151,49 @@ class OvsdbDriver:
                 continue
             failures += refused
             if refusal is not None:
-                named = {id(failure.change) for failure in refused}
+                refused_ids = {id(failure.change) for failure in refused}
                 reason = _reason(refusal)
-                failures += [Failure(change, reason) for change in batch if id(change) not in named]
+                failures += [Failure(change, reason) for change in batch if id(change) not in refused_ids]
             if progress is not None:
                 progress(len(batch))
         return failures
 
     def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
-        """Remove the queues from devices of ports that are removed or need none any more: see `holds_queues`.
+        """Delete the tc queues of ports that are being removed or no longer need queues.
 
-        Returns failures where Open vSwitch does not do so in time.
+        Return a failure for each port whose queues Open vSwitch does not delete in time. `holds_queues`
+        explains why this separate step is needed.
         """
-        ports = [one for one in changes if one.kind is Kind.PORT and _may_leave_queues(one)]
-        if not ports:
+        port_changes = [
+            change for change in changes if change.kind is Kind.PORT and _may_leave_queues(change)
+        ]
+        if not port_changes:
             return []
         with self._database.lock:
-            there = self._refresh().ports
-            holding = [one for one in ports if one.key.name in there and holds_queues(there[one.key.name][0])]
-        if not holding:
+            port_rows = self._refresh().ports
+            with_queues = [
+                change
+                for change in port_changes
+                if change.key.name in port_rows and holds_queues(port_rows[change.key.name][0])
+            ]
+        if not with_queues:
             return []
         index = IndexRowsCommand(self._api, self._snapshot_for_writing, ())
-        refusal = self._commit([index, ClearQueuesCommand(index, [change.key.name for change in holding])])
+        refusal = self._commit(
+            [index, ClearQueuesCommand(index, [change.key.name for change in with_queues])]
+        )
         if refusal is None and self.wait_applied(CALL_SECONDS):
             return []
         return [
-            Failure(one, f"Open vSwitch has not deleted the queues of port '{one.key.name}'")
-            for one in holding
+            Failure(change, f"Open vSwitch has not deleted the queues of port '{change.key.name}'")
+            for change in with_queues
         ]
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """The OpenFlow numbers that new ports among these changes will request. Raises Unreachable.
+        """Return the OpenFlow port number that each new port will request. Raises Unreachable.
 
-        A port that exists on another bridge requests none. ovs-vswitchd assigns another number if that one is
-        taken by then.
+        A port that already exists on another bridge is omitted. ovs-vswitchd assigns a different number if
+        the requested number is in use by then.
         """
         snapshot = self._current()
         numbering = Numbering(snapshot.observed.ofports)
@@ -183,12 +209,13 @@ class OvsdbDriver:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """The OpenFlow numbers of these ports, once each has one or an error, or after `timeout` seconds.
+        """Wait until each port has an OpenFlow port number or an error, and return the numbers.
 
-        Does not wait for a port that is not in the database: its addition was refused, or it was removed
-        since. Numbers and errors count once ovs-vswitchd has applied the last transaction: before, they may
-        be those of an earlier configuration. `read().errors` has the reasons for ports without a number.
-        Raises Unreachable.
+        The wait ends after `timeout` seconds. It skips ports that are not in the database because they were
+        refused or removed. The wait also lasts until ovs-vswitchd has applied the last transaction, because
+        earlier numbers and errors may be outdated.
+
+        `read().errors` explains why a port has no number. Raises Unreachable.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -208,7 +235,8 @@ class OvsdbDriver:
     def wait_applied(self, timeout: float) -> bool:
         """Wait until ovs-vswitchd has applied the last transaction (Open_vSwitch.cur_cfg).
 
-        False after `timeout` seconds: it is busy or does not run. Raises Unreachable.
+        Return False after `timeout` seconds, which means that ovs-vswitchd is busy or is not running. Raises
+        Unreachable.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -219,27 +247,34 @@ class OvsdbDriver:
                 return False
 
     def queues(self, bridges: Collection[str]) -> tuple[PortQueue, ...]:
-        """Queues of these bridges' ports, owned and foreign, read uncached. Raises Unreachable."""
+        """Query the database for the queues of all ports on the given bridges. Raises Unreachable.
+
+        The result includes ports that vswitchctl does not manage.
+        """
         with self._identity.shown():
             return read_queues(self._database.remote, bridges)
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
-        """Give NAT's timeouts to exactly these zones of each datapath. Raises Unreachable and ApplyError."""
+        """Apply the NAT timeouts to the given conntrack zones, and remove them from all other zones.
+
+        `zones` is keyed by datapath type. Raises Unreachable and ApplyError.
+        """
         return set_zone_timeouts(self._database.remote, zones, self._pki_dir)
 
     def close(self) -> None:
-        """End the connection and its thread."""
+        """Close the database connection and stop its thread."""
         self._database.close()
 
     def _progress(self) -> tuple[int, bool]:
-        """The replica's seqno, and whether ovs-vswitchd has applied the last transaction. Raises Unreachable.
+        """Return the replica's sequence number, and whether ovs-vswitchd has applied our last write.
 
-        It writes several times on the way there, and no snapshot is made for each.
+        This method avoids building a snapshot, because ovs-vswitchd updates the database several times while
+        it applies a transaction. Raises Unreachable.
         """
         self._database.require_contact()
         with self._database.lock:
             root = root_row(self._api.tables)
-            # A recreated database counts from 0 again, so the awaited number may exceed its next_cfg.
+            # A recreated database restarts its counters at 0, so never wait for a value above `next_cfg`.
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
 
@@ -252,7 +287,7 @@ class OvsdbDriver:
             return self._refresh()
 
     def _refresh(self) -> Snapshot:
-        """The current snapshot; call this with the replica locked."""
+        """Return the snapshot, and rebuild it if it is outdated. The caller must hold the replica's lock."""
         seqno = self._database.seqno
         if self._snapshot is None or self._snapshot.seqno != seqno:
             self._snapshot = self._reader.snapshot(self._database.idl.tables, seqno)
@@ -268,7 +303,11 @@ class OvsdbDriver:
         return self._refresh()
 
     def _transact(self, changes: Sequence[Change]) -> tuple[list[Failure], TransactionRefused | None]:
-        """Write the changes in one transaction. Return the refusals of the commands and of the database."""
+        """Write the changes in one transaction.
+
+        Return the failures of individual changes, and the database's error if it refused the whole
+        transaction.
+        """
         index = IndexRowsCommand(self._api, self._snapshot_for_writing, changes)
         commands = [_COMMANDS[change.action, change.kind](index, change) for change in changes]
         started, succeeded = time.monotonic(), False
@@ -280,7 +319,7 @@ class OvsdbDriver:
         return [command.result for command in commands if command.result is not None], refusal
 
     def _commit(self, commands: Sequence[Command]) -> TransactionRefused | None:
-        """Commit the commands, and record the confirmation that `wait_applied` has to wait for."""
+        """Commit the commands, and record the value of `next_cfg` for which `wait_applied` must wait."""
         next_cfg = IncrementNextCfgCommand(self._api)
         try:
             self._database.commit([*commands, next_cfg])

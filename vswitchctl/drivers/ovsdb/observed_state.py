@@ -35,11 +35,14 @@ from vswitchctl.model.state.resources import (
 
 @dataclass(frozen=True, slots=True)
 class PortRow:
-    """A parsed Port with its Interface. `spec` is None for a foreign one. interfaces: their names.
+    """Holds a parsed Port row together with its Interface rows.
 
-    foreign_qos: the type of a QoS without our mark.
-    vlan: VLAN settings of a foreign port, see `vlan_words`. down, heard: see
-    `ObservedOvs`, None for a port without heartbeats.
+    - `spec` is None if vswitchctl does not manage the port.
+    - `interfaces` holds the names of the port's interfaces.
+    - `foreign_qos` is the type of the port's QoS row, if another program created that row.
+    - `vlan` holds the VLAN settings of an unmanaged port, in the format of `vlan_words`.
+    - `down` is the link status, in the encoding of `ObservedOvs.down`.
+    - `heard` holds the IDs of the peers whose CFM heartbeats arrive, or None if the port does not use CFM.
     """
 
     name: str
@@ -60,7 +63,7 @@ class PortRow:
 
 @dataclass(frozen=True, slots=True)
 class BridgeRow:
-    """A parsed Bridge. `spec` is None for a foreign one."""
+    """Holds a parsed Bridge row. `spec` is None if vswitchctl does not manage the bridge."""
 
     name: str
     spec: OvsBridgeSpec | None
@@ -72,11 +75,11 @@ class BridgeRow:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A consistent view of the database: the observed state, and its rows by name.
+    """Holds a consistent view of the database, with the parsed state and the raw rows by name.
 
-    marked_qos: see `QosWriter`. system_datapath: see `_runs_on_kernel`.
-
-    Rows may only be used with the replica locked, and while its seqno is still this one.
+    `marked_qos` holds the QoS rows of vswitchctl by owner. `system_datapath` is true if the bridges use the
+    kernel datapath. Use the raw rows only while the replica is locked and its sequence number still equals
+    `seqno`.
     """
 
     seqno: int
@@ -109,10 +112,12 @@ def _port_drift(row: Any, interfaces: list[Any], spec: OvsPortSpec) -> Iterator[
     elif any(mark(interface) != spec.owner for interface in interfaces):
         yield "the interface has the wrong owner in external_ids:vswitchctl"
     yield from qos_drift(row, interfaces[0], spec.owner)
-    options, ours = interfaces[0].options, port_options(spec)
-    extra = sorted(key for key in options.keys() | ours.keys() if options.get(key) != ours.get(key))
-    if extra:
-        yield f"options:{','.join(extra)}"
+    options, expected = interfaces[0].options, port_options(spec)
+    differing_keys = sorted(
+        key for key in options.keys() | expected.keys() if options.get(key) != expected.get(key)
+    )
+    if differing_keys:
+        yield f"options:{','.join(differing_keys)}"
     if spec.tunnel is not None and interfaces[0].bfd != BFD:
         yield "bfd"
     if spec.heartbeat is not None and not HEARTBEAT.items() <= interfaces[0].other_config.items():
@@ -120,14 +125,14 @@ def _port_drift(row: Any, interfaces: list[Any], spec: OvsPortSpec) -> Iterator[
 
 
 def _printable(text: str) -> str:
-    """The text in one line, without control characters, which a terminal would interpret."""
-    return "".join(one if one.isprintable() else "?" for one in " ".join(text.split()))
+    """Join the text into one line, and replace the control characters that a terminal would interpret."""
+    return "".join(character if character.isprintable() else "?" for character in " ".join(text.split()))
 
 
 def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
     first = interfaces[0]
-    ofport = max((only(one.ofport) or 0 for one in interfaces), default=0)
-    error = "; ".join(filter(None, (_printable(only(one.error) or "") for one in interfaces)))
+    ofport = max((only(interface.ofport) or 0 for interface in interfaces), default=0)
+    error = "; ".join(filter(None, (_printable(only(interface.error) or "") for interface in interfaces)))
     spec = None
     owner, vlan = mark(row), ""
     if owner is None:
@@ -158,7 +163,7 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
 
 @dataclass(slots=True)
 class _Draft:
-    """Builder of an ObservedOvs and the index of rows."""
+    """Collects parsed bridges and ports while a `Snapshot` is being built."""
 
     state: OvsState = field(default_factory=OvsState)
     ofports: dict[PortKey, int] = field(default_factory=dict)
@@ -185,7 +190,7 @@ class _Draft:
         self.ports[port.name] = (row, bridge_row)
         self.interfaces.extend(port.interfaces)
         if port.name == bridge.name:
-            return  # the local port is a part of its bridge
+            return  # A bridge's local port is not reported as a separate port.
         for name in port.interfaces:
             self.names[name] = port.owner
         self.names[port.name] = port.owner
@@ -212,27 +217,28 @@ class _Draft:
 
 
 class RowReader:
-    """Cache of parsed rows, invalidated when they change. Use it only with the replica locked."""
+    """Parses rows and caches each result until the row changes. The caller must hold the replica's lock."""
 
     def __init__(self) -> None:
         self._bridges: dict[UUID, BridgeRow] = {}
         self._ports: dict[UUID, PortRow] = {}
         self._port_of: dict[UUID, UUID] = {}
         self._bridge_of: dict[UUID, UUID] = {}
-        self._ports_of: defaultdict[UUID, set[UUID]] = defaultdict(set)  # of QoS and Queue rows
+        # This dictionary maps each QoS or Queue row to the ports that use the row.
+        self._ports_of: defaultdict[UUID, set[UUID]] = defaultdict(set)
 
     def forget(self, uuid: UUID) -> None:
-        """Invalidate what was parsed from a row that changed or was deleted."""
+        """Discard the cached results that depend on a changed or deleted row."""
         self._bridges.pop(self._bridge_of.pop(uuid, uuid), None)
         self._ports.pop(uuid, None)
-        for using in self._ports_of.pop(uuid, ()):
-            self._ports.pop(using, None)
+        for port_uuid in self._ports_of.pop(uuid, ()):
+            self._ports.pop(port_uuid, None)
         port = self._port_of.pop(uuid, None)
         if port is not None:
             self._ports.pop(port, None)
 
     def snapshot(self, tables: Any, seqno: int) -> Snapshot:
-        """The current state of the replica."""
+        """Build a snapshot of the replica's current state."""
         draft = _Draft()
         for row in tables["Bridge"].rows.values():
             bridge = self._bridges.get(row.uuid)
@@ -261,21 +267,23 @@ class RowReader:
     def _parse(self, row: Any) -> PortRow | None:
         interfaces = row.interfaces
         if not interfaces:
-            return None  # incomplete between two updates after a reconnect
+            return None  # After a reconnect, a port may lack its interfaces until the next update arrives.
         for interface in interfaces:
             self._port_of[interface.uuid] = row.uuid
         for qos in row.qos:
-            for one in (qos, *qos.queues.values()):
-                self._ports_of[one.uuid].add(row.uuid)
+            for referenced_row in (qos, *qos.queues.values()):
+                self._ports_of[referenced_row.uuid].add(row.uuid)
         port = self._ports[row.uuid] = _parse_port(row, interfaces)
         return port
 
 
 def _runs_on_kernel(bridges: Iterable[Any]) -> bool:
-    """Whether bridges use the kernel's datapath, judged by existing ones; True where there are none.
+    """Infer from the existing bridges whether the switch uses the kernel datapath.
 
-    Owned bridges count first, since other programs do not change their type. Foreign ones count only if their
-    creation succeeded: then they have a datapath_id, which each gets anew when Open vSwitch starts.
+    The result is True if there are no bridges. The bridges of vswitchctl take precedence, because other
+    programs do not change their type. Another program's bridge is considered only if it has a `datapath_id`,
+    which shows that Open vSwitch created the bridge successfully. Open vSwitch sets that column again at each
+    start.
     """
     kinds = [
         (mark(row) is None, row.datapath_type == "netdev")
@@ -301,17 +309,20 @@ def _observed(draft: _Draft, datapath_types: frozenset[str]) -> ObservedOvs:
 
 
 def of_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
-    """The observed state with only the objects of these topologies as owned; all others become foreign."""
-    bridges = {n: spec for n, spec in observed.owned.bridges.items() if spec.owner.topology in topologies}
+    """Return a copy of the state in which only the given topologies' objects count as managed."""
+    bridges = {
+        name: spec for name, spec in observed.owned.bridges.items() if spec.owner.topology in topologies
+    }
     ports = {key: spec for key, spec in observed.owned.ports.items() if spec.owner.topology in topologies}
-    others = observed.owned.bridges.keys() - bridges.keys()
+    other_bridges = observed.owned.bridges.keys() - bridges.keys()
     return replace(
         observed,
         owned=OvsState(bridges, ports),
         ofports={key: number for key, number in observed.ofports.items() if key.bridge in bridges},
         errors={key: text for key, text in observed.errors.items() if key.bridge in bridges},
         names={
-            n: o if o is not None and o.topology in topologies else None for n, o in observed.names.items()
+            name: owner if owner is not None and owner.topology in topologies else None
+            for name, owner in observed.names.items()
         },
-        foreign=(*observed.foreign, *(Foreign("bridge", name) for name in sorted(others))),
+        foreign=(*observed.foreign, *(Foreign("bridge", name) for name in sorted(other_bridges))),
     )

@@ -9,14 +9,19 @@ from typing import Final
 from vswitchctl.model.state.resources import Owner, PortKey
 
 MOST: Final = 0xDFFF
-"""Highest number; ofport_request goes up to 65,279, ovs-vswitchd.conf.db(5), but plans use those above."""
+"""This is the highest OpenFlow port number that a new port requests.
+
+`ofport_request` allows up to 65,279 (ovs-vswitchd.conf.db(5)), but a plan uses the higher numbers as
+placeholders for ports that do not exist yet.
+"""
 
 
 class Numbering:
-    """Allocates numbers for the ports of one transaction, in their order. ofports: existing numbers.
+    """Allocates OpenFlow port numbers for the new ports of one transaction.
 
-    A number is a hash of the port's owner. So a port that is added again gets its former number, and learned
-    flows for it stay valid; another port hardly ever gets it soon.
+    `ofports` holds the numbers that are already in use. Each new number is derived from a hash of the port's
+    owner. A port that is added again therefore gets its previous number, and its learned flows stay valid. A
+    different port is unlikely to reuse that number soon.
     """
 
     def __init__(self, ofports: Mapping[PortKey, int]) -> None:

@@ -1,4 +1,4 @@
-"""Locate Open vSwitch on this machine: the system's service, its database and its sockets."""
+"""Locate the systemd service, the database and the sockets of Open vSwitch on this host."""
 
 from __future__ import annotations
 
@@ -8,18 +8,21 @@ from typing import Final
 from vswitchctl.settings import UNIX, Settings, answers
 
 UNITS: Final = ("openvswitch-switch.service", "openvswitch.service")
-"""Units of Debian, Ubuntu; of Fedora, RHEL (rhel/usr_lib_systemd_system_openvswitch.service upstream)."""
+"""Debian and Ubuntu use the first unit name for Open vSwitch, and Fedora and RHEL use the second.
+
+See rhel/usr_lib_systemd_system_openvswitch.service in the Open vSwitch sources.
+"""
 
 UNIT_DIRECTORIES: Final = ("/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
-"""Directories of units by administrators and packages: systemd.unit(5), "Unit File Load Path"."""
+"""Administrators and packages install units in these directories (systemd.unit(5), "Unit File Load Path")."""
 
 
 SYSTEM: Final = ("/run/openvswitch", "/var/run/openvswitch")
-"""Directories with the sockets of the system's Open vSwitch, as distributions build it."""
+"""A distribution's Open vSwitch package creates its sockets in these directories."""
 
 
 def start_remedy(remote: str) -> str:
-    """How to start the Open vSwitch with its database at `remote`, as a remedy in messages."""
+    """Return advice for an error message on how to start the Open vSwitch at `remote`."""
     units = [unit for unit in UNITS if any(Path(directory, unit).exists() for directory in UNIT_DIRECTORIES)]
     service = f"sudo systemctl start {units[0].removesuffix('.service')}" if units else ""
     if str(Path(remote.removeprefix(UNIX)).parent) in SYSTEM:
@@ -32,10 +35,10 @@ def start_remedy(remote: str) -> str:
 
 
 class OvsPlace:
-    """The settings with the place of the running Open vSwitch, searched until its database has answered.
+    """Finds the running Open vSwitch, and provides settings that point to its sockets.
 
-    So a daemon that starts before the system's Open vSwitch finds it later. From then on the place is fixed:
-    another Open vSwitch that starts does not take over.
+    The search is repeated until a database responds, so the daemon may start before Open vSwitch. After that,
+    the location stays fixed even if another Open vSwitch starts.
     """
 
     def __init__(self, settings: Settings) -> None:

@@ -1,4 +1,4 @@
-"""The ovsdbapp commands that create, correct and delete ports, with their interfaces and QoS rows."""
+"""Define the ovsdbapp commands that create, update and delete ports, with their interfaces and QoS rows."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ class DeletePortCommand(ChangeCommand):
         row, bridge = rows.ports[key.name]
         self.require_owned(row, f"port '{key.name}'")
         remaining = {
-            name: other for name, other in rows.bridges.items() if name not in rows.bridges_to_delete
+            name: bridge_row
+            for name, bridge_row in rows.bridges.items()
+            if name not in rows.bridges_to_delete
         }
         former_bridge = give_back(row, bridge, remaining)
         if former_bridge is not None:

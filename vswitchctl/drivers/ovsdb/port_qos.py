@@ -1,7 +1,7 @@
-"""QoS and Queue rows (bandwidth guarantee, rate limit) of owned ports: ovs-vswitchd.conf.db(5), "QoS TABLE".
+"""Read and write the QoS and Queue rows that implement bandwidth guarantees and rate limits.
 
-The port of a device has a QoS row of type linux-noop that it shares with all others of its bridge or, where
-it has queues, one of its own, of type linux-htb.
+A port with queues has its own QoS row of type linux-htb. The other kernel devices on a bridge share one QoS
+row of type linux-noop. See "QoS TABLE" in ovs-vswitchd.conf.db(5).
 """
 
 from __future__ import annotations
@@ -13,40 +13,45 @@ from vswitchctl.model.state.queue import Guarantee, QueuesSpec
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, Owner, parse_owner
 
 KEEP_TC: Final = "linux-noop"
-"""QoS.type with which Open vSwitch keeps the tc settings of a port's device. Without it, any qdisc is deleted
-when it opens the port."""
+"""This QoS type makes Open vSwitch leave the tc settings of a port's device unchanged.
+
+Without this type, Open vSwitch deletes the device's qdisc when it opens the port.
+"""
 
 SHAPED: Final = "linux-htb"
-"""QoS.type of a port with queues: tc-htb(8), with class 1:N+1 for queue N."""
+"""A port with queues has this QoS type. Queue N becomes class 1:N+1 of tc-htb(8)."""
 
 NO_QOS: Final = "no qos"
-"""The drift of a port whose QoS was cleared."""
+"""This text is reported as drift if the `qos` column of a port has been cleared."""
 
 MAX_RATE, MIN_RATE = "max-rate", "min-rate"
 
 
 def mark(row: Any) -> Owner | None:
-    """The owner in a row's external_ids, None for a foreign row."""
+    """Return the owner stored in a row's external_ids, or None if vswitchctl does not manage the row."""
     return parse_owner(row.external_ids.get(OWNER_KEY, ""))
 
 
 def only(values: list[Any]) -> Any:
-    """The value of an optional column, or None."""
+    """Return the value of an optional column, or None if the column is empty."""
     return values[0] if values else None
 
 
 def qos_config(queues: QueuesSpec) -> dict[str, str]:
-    """QoS.other_config: without a rate Open vSwitch uses the device's link speed."""
+    """Return the value for QoS.other_config. Without a rate, Open vSwitch uses the link speed."""
     return {MAX_RATE: str(queues.rate)} if queues.rate else {}
 
 
 def queue_config(guarantee: Guarantee) -> dict[str, str]:
-    """Queue.other_config. Without a maximum, a queue may use all spare bandwidth, up to the port's rate."""
+    """Return the value for Queue.other_config.
+
+    No maximum rate is set, so the queue may use all spare bandwidth up to the port's rate.
+    """
     return {MIN_RATE: str(guarantee.rate)}
 
 
 def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
-    """The queues of an owned port; None where it has none, or altered ones."""
+    """Return the queues of a managed port, or None if it has no queues or their rows were altered."""
     qos = only(row.qos)
     if qos is None or mark(qos) != owner or qos.type != SHAPED:
         return None
@@ -65,7 +70,7 @@ def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
 
 
 def _is_whole(qos: Any, spec: QueuesSpec) -> bool:
-    """Whether the rows hold exactly this spec."""
+    """Return whether the QoS row and its Queue rows match `spec` exactly."""
     return (
         qos.other_config == qos_config(spec)
         and len(qos.queues) == len(spec.guaranteed)
@@ -74,14 +79,15 @@ def _is_whole(qos: Any, spec: QueuesSpec) -> bool:
 
 
 def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
-    """Drift in the QoS of an owned port. A foreign QoS is no drift."""
+    """Describe what is wrong with a managed port's QoS row. Another program's QoS row is accepted."""
     qos = only(row.qos)
     if interface.type:
         if qos is not None and mark(qos) is not None:
             yield "qos set"
     elif qos is None:
         yield NO_QOS
-    elif mark(qos) is None or qos.type == KEEP_TC:  # a bridge's, which may have the same owner as its port
+    # A linux-noop row belongs to the bridge, even if the bridge has the same owner as the port.
+    elif mark(qos) is None or qos.type == KEEP_TC:
         return
     elif mark(qos) != owner:
         yield f"qos:type={qos.type}"
@@ -90,10 +96,11 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
 
 
 def holds_queues(row: Any) -> bool:
-    """Whether the device of an owned port may have queues that Open vSwitch set.
+    """Return whether Open vSwitch may have created tc queues on the device of a managed port.
 
-    Neither linux-noop (netdev_linux_set_qos) nor the removal of a port deletes them: an uplink would keep a
-    rate limit that is no longer declared. Open vSwitch deletes them only from a port without a QoS.
+    Open vSwitch deletes such queues only while the port has no QoS row. Switching to linux-noop
+    (netdev_linux_set_qos) or removing the port leaves the queues in place, so an uplink would keep an
+    obsolete rate limit.
     """
     qos = only(row.qos)
     if mark(row) is None or row.interfaces[0].type:
@@ -105,13 +112,16 @@ class QosWriter:
     """Writes QoS and Queue rows into a transaction."""
 
     def __init__(self, transaction: Any, tables: Any, marked: Mapping[Owner, Any]) -> None:
-        """marked: owned QoS rows by their owners: a bridge or, with queues, a port."""
+        """Create the writer. `marked` maps each owner (a bridge or a port with queues) to its QoS row."""
         self._transaction = transaction
         self._tables = tables
         self._marked = dict(marked)
 
     def set_qos(self, row: Any, bridge: Any, spec: OvsPortSpec) -> None:
-        """Set a port's QoS: linux-htb for queues, else linux-noop for a device. A foreign QoS is kept."""
+        """Give a port the QoS row that it needs, unless another program has set the port's QoS.
+
+        A kernel device gets linux-htb if it has queues, and linux-noop otherwise. Other ports get no QoS row.
+        """
         qos, owner = only(row.qos), mark(bridge)
         if (qos is not None and mark(qos) is None) or owner is None:
             return
@@ -133,7 +143,10 @@ class QosWriter:
         return marked_row
 
     def _shaped(self, owner: Owner, spec: QueuesSpec) -> Any:
-        """The QoS row with these queues. Writes only differences: a changed rate is one row."""
+        """Create or update a port's linux-htb QoS row and its queues, and return the QoS row.
+
+        Only differences are written, so changing one rate updates only one row.
+        """
         qos = self._row(owner, SHAPED)
         if qos.other_config != qos_config(spec):
             qos.other_config = qos_config(spec)
@@ -158,9 +171,9 @@ class QosWriter:
         return row
 
     def sweep(self, bridges: Collection[Any], ports: Collection[Any]) -> None:
-        """Delete QoS rows of deleted bridges, and of ports without queues.
+        """Delete the QoS rows of deleted bridges and of ports that no longer have queues.
 
-        OVSDB does not garbage-collect this table.
+        OVSDB does not garbage-collect the QoS table.
         """
         idle = self._marked.keys() - {mark(row) for row in bridges}
         if not idle:

@@ -1,4 +1,4 @@
-"""Read QoS and Queue rows of all ports, owned and foreign: ovs-vswitchd.conf.db(5)."""
+"""Read the QoS and Queue rows (ovs-vswitchd.conf.db(5)) of both managed and unmanaged ports."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ COLUMNS = {
 
 
 def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
-    """The queues of every port of these bridges with a QoS. Raises Unreachable."""
+    """Return the queues of all ports on the given bridges that have a QoS row. Raises Unreachable."""
     tables = select(remote, "Open_vSwitch", COLUMNS)
     ports = {row["_uuid"]: row for row in tables["Port"]}
     qos = {row["_uuid"]: row for row in tables["QoS"]}

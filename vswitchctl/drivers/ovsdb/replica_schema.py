@@ -1,4 +1,4 @@
-"""The columns of Open vSwitch's database that are replicated."""
+"""Define which columns of the Open vSwitch database the daemon replicates."""
 
 from __future__ import annotations
 
@@ -76,9 +76,9 @@ SCHEMA: Final[dict[str, Any]] = {
         },
     },
 }
-"""The replicated columns: all that are read or written, with the types of ovs-vswitchd.conf.db(5).
+"""This schema lists the columns that the driver uses, with the types from ovs-vswitchd.conf.db(5).
 
-Defined here rather than fetched, so that a daemon that starts before Open vSwitch connects by itself later.
+The schema is not fetched from the server, so the daemon can start before Open vSwitch and connect later.
 """
 
 
@@ -98,7 +98,7 @@ TIMEOUTS_SCHEMA: Final[dict[str, Any]] = {
         "CT_Timeout_Policy": {"timeouts": _map("string", "integer"), "external_ids": _MAP},
     },
 }
-"""The columns for conntrack timeouts. They are not in SCHEMA, because a remote switch may lack them."""
+"""These columns hold conntrack timeouts. They are not in SCHEMA, because a remote switch may lack them."""
 
 
 def idl_schema(schema: dict[str, Any] = SCHEMA) -> dict[str, Any]:

@@ -11,31 +11,37 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(10.0)
-"""Timeout of an answer."""
+"""A query fails if the server does not reply within this many seconds."""
 
 Row = Mapping[str, Any]
-"""Column -> value: a set as a list, a map as a dict, a reference as the UUID's text."""
+"""A row maps column names to values. A set is a list, a map is a dict, and a reference is a UUID string."""
 
 
 def select(
     remote: str, database: str, columns: Mapping[str, Sequence[str]], seconds: float = SECONDS
 ) -> dict[str, list[Row]]:
-    """Table -> its rows, read in one transaction. columns: by table, '_uuid' included. Raises Unreachable."""
+    """Read tables in one transaction, and return the rows of each table. Raises Unreachable.
+
+    `columns` lists the columns to read from each table, and may include '_uuid'.
+    """
     operations = [
         {"op": "select", "table": table, "where": [], "columns": list(names)}
         for table, names in columns.items()
     ]
-    answers = _call(remote, "transact", [database, *operations], seconds)
+    results = _call(remote, "transact", [database, *operations], seconds)
     rows: dict[str, list[Row]] = {}
-    for table, answer in zip(columns, answers, strict=False):
-        if not isinstance(answer, dict) or "rows" not in answer:
-            raise Unreachable(f"the database at {remote} refused a query of table {table}: {answer}")
-        rows[table] = [{name: _value(value) for name, value in row.items()} for row in answer["rows"]]
+    for table, result in zip(columns, results, strict=False):
+        if not isinstance(result, dict) or "rows" not in result:
+            raise Unreachable(f"the database at {remote} refused a query of table {table}: {result}")
+        rows[table] = [{name: _value(value) for name, value in row.items()} for row in result["rows"]]
     return rows
 
 
 class Served(NamedTuple):
-    """A server's copy of a database. connected: whether it accepts writes; version: of its schema."""
+    """Describes one server's copy of a database.
+
+    `connected` is true if the server accepts writes. `version` is the version of the schema.
+    """
 
     remote: str
     connected: bool
@@ -43,9 +49,9 @@ class Served(NamedTuple):
 
 
 def find_served(remotes: str, database: str, seconds: float = SECONDS) -> Served:
-    """Of several servers, separated by commas, the first that accepts writes, else the first that answers.
+    """Return the first server in the comma-separated list `remotes` that accepts writes.
 
-    Raises Unreachable.
+    If no server accepts writes, return the first server that replies. Raises Unreachable.
     """
     candidates: list[Served] = []
     reasons = []
@@ -63,7 +69,7 @@ def find_served(remotes: str, database: str, seconds: float = SECONDS) -> Served
 
 
 def _served(remote: str, database: str, seconds: float) -> Served:
-    """Read the state of a database from the server's database _Server, ovsdb-server(5)."""
+    """Read the status of a database from the built-in `_Server` database (ovsdb-server(5))."""
     rows = select(remote, "_Server", {"Database": ("name", "connected", "schema")}, seconds)["Database"]
     for row in rows:
         if row["name"] == database:
@@ -73,19 +79,19 @@ def _served(remote: str, database: str, seconds: float) -> Served:
 
 
 def _call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
-    first = remote.partition(",")[0]
+    first_remote = remote.partition(",")[0]
     try:
-        return call(first, method, params, seconds)
+        return call(first_remote, method, params, seconds)
     except (CallFailed, CallRefused) as error:
-        what = f"the server refused the request: {error}" if isinstance(error, CallRefused) else str(error)
+        reason = f"the server refused the request: {error}" if isinstance(error, CallRefused) else str(error)
         raise Unreachable(
-            f"cannot query the database at {first}: {what}",
+            f"cannot query the database at {first_remote}: {reason}",
             "check that the ovsdb-server of the database is running",
         ) from error
 
 
 def _value(value: Any) -> Any:
-    """Decode a value: RFC 7047 section 5.1."""
+    """Convert a value from OVSDB's JSON encoding (RFC 7047 section 5.1) to a Python value."""
     if not isinstance(value, list) or len(value) != 2:
         return value
     kind, content = value
@@ -97,5 +103,5 @@ def _value(value: Any) -> Any:
 
 
 def many(value: Any) -> list[Any]:
-    """The values of a set column as a list; RFC 7047 encodes a single one as a scalar."""
+    """Return the values of a set column as a list. RFC 7047 encodes a one-element set as a scalar."""
     return value if isinstance(value, list) else [value]

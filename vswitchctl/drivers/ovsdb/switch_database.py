@@ -1,4 +1,4 @@
-"""A live replica of the columns in use of Open vSwitch's database, and transactions on it."""
+"""Maintain a live replica of the Open vSwitch database, and run transactions on that database."""
 
 from __future__ import annotations
 
@@ -24,19 +24,22 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 CONTACT_SECONDS: Final = scaled(5.0)
-"""How long a call waits for an expected connection: see `SwitchDatabase.require_contact`."""
+"""`SwitchDatabase.require_contact` waits at most this many seconds for a connection."""
 
 MAX_BYTES: Final = 64 * 2**20
-"""Maximum received from a remote machine on one connection; then it reconnects. 10,000 ports take 15 MB."""
+"""The client reconnects after it has received this many bytes from a remote switch.
+
+For comparison, the rows of 10,000 ports take 15 MB.
+"""
 
 HOSTILE = (AssertionError, AttributeError, LookupError, TypeError, ValueError)
-"""Exceptions of ovs' library on valid JSON that violates the OVSDB protocol."""
+"""The library `ovs` raises these exceptions if a message is valid JSON but violates the OVSDB protocol."""
 
 
 class _Idl(ReplicaIdl):
-    """A replica of a machine that is not trusted.
+    """Replicates the database of a switch without trusting the server.
 
-    Its data is limited to MAX_BYTES, and an invalid message ends only the connection.
+    A remote server may send at most MAX_BYTES per connection. An invalid message only causes a reconnect.
     """
 
     def __init__(
@@ -54,7 +57,7 @@ class _Idl(ReplicaIdl):
         self._on_row = on_row
 
     def restart_fsm(self) -> None:
-        """Start a connection. Rows of a remote machine are dropped, so that all are from this connection."""
+        """Start replicating on a new connection. For a remote switch, discard the old rows first."""
         if self._far:
             for table in self.tables.values():
                 table.rows.clear()
@@ -86,11 +89,13 @@ class TransactionRefused(Exception):
 
 
 class SwitchDatabase(Client):
-    """The replica of the database at `remote` ('unix:PATH', 'tcp:ADDRESS:PORT'); reconnects by itself.
+    """Maintains a replica of an Open vSwitch database, and reconnects automatically.
 
-    remote: or a function that returns it, called for each attempt to connect.
-    on_change: called by the connection's thread after any change and on every connect and loss; no I/O there.
-    timeout: seconds that one call may take before it raises Unreachable.
+    - `remote` is 'unix:PATH', 'tcp:ADDRESS:PORT', or a function that returns such an address. The function is
+      called for each connection attempt.
+    - `on_change` is called in the connection's thread whenever the replica changes, connects or disconnects.
+      The callback must not do any I/O.
+    - `timeout` is the number of seconds after which a call raises Unreachable.
     """
 
     waits_for_reconnect = False
@@ -117,7 +122,7 @@ class SwitchDatabase(Client):
 
     @property
     def seqno(self) -> int:
-        """Sequence number, which increases with every change of the replica."""
+        """Return the sequence number, which increases with every change of the replica."""
         return int(self.idl.change_seqno)
 
     def events(self) -> Iterator[Callable[[], None] | None]:
@@ -126,20 +131,21 @@ class SwitchDatabase(Client):
             yield self._on_change
 
     def require_contact(self) -> None:
-        """Raise Unreachable unless the replica is live.
+        """Raise Unreachable unless the replica is connected and complete.
 
-        Waits where a connection is expected: always for a local server that listens, as after its restart;
-        for a remote one only for the first connection.
+        The method first waits if a connection is likely to succeed soon. For a local server, it waits
+        whenever the socket is listening, for example after a restart. For a remote server, it waits only for
+        the first connection.
         """
         if self.idl.in_step:
             return
         remote = self.remote
         if remote.startswith(UNIX):
-            patience = CONTACT_SECONDS if answers(Path(remote.removeprefix(UNIX))) else 0.0
+            timeout = CONTACT_SECONDS if answers(Path(remote.removeprefix(UNIX))) else 0.0
         else:
-            patience = self._first_contact_until - time.monotonic()
+            timeout = self._first_contact_until - time.monotonic()
         with self.updated:
-            if not self.updated.wait_for(lambda: self.idl.in_step, max(patience, 0.0)):
+            if not self.updated.wait_for(lambda: self.idl.in_step, max(timeout, 0.0)):
                 raise self.unreachable()
 
     def commit(self, commands: Iterable[Command]) -> None:
@@ -157,7 +163,10 @@ class SwitchDatabase(Client):
         raise TransactionRefused(txn.get_error())
 
     def wait_past(self, seqno: int, deadline: float) -> bool:
-        """Sleep until the replica differs from `seqno` or is lost; False after the (monotonic) deadline."""
+        """Wait until the replica's sequence number differs from `seqno` or the connection is lost.
+
+        Return False if `deadline`, a value of `time.monotonic`, passes first.
+        """
         with self.updated:
             return self.updated.wait_for(
                 lambda: self.seqno != seqno or not self.idl.in_step, deadline - time.monotonic()

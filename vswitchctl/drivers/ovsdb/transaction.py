@@ -22,19 +22,28 @@ SERVERS_TRIED: Final = 3
 its source accepts transactions for another 30 seconds, but does not reply to them."""
 
 MAX_ATTEMPTS: Final = 50
-"""The limit for a transaction that conflicts with other clients. One of the clients wins each round."""
+"""A transaction is attempted at most this many times if it conflicts with other clients.
+
+In each round of conflicting transactions, one client succeeds.
+"""
 
 GRACE_TIMEOUT: Final = scaled(1.0)
-"""The caller waits this much longer than the connection's thread, which can report a more exact error."""
+"""A caller waits this many seconds beyond a transaction's timeout.
+
+The extra time lets the connection's thread report a more precise error.
+"""
 
 MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
 
 class Command(BaseCommand):  # type: ignore[misc]
-    """The base of vswitchctl's commands. `run_idl` is called again for each attempt of a transaction."""
+    """Serves as the base class of vswitchctl's OVSDB commands.
+
+    `run_idl` runs once per transaction attempt.
+    """
 
     def __repr__(self) -> str:
-        """Return only the name. ovsdbapp would print all arguments, which can be a whole topology."""
+        """Return only the class name. ovsdbapp would print all arguments, which can be a whole topology."""
         return type(self).__name__
 
     __str__ = __repr__
@@ -43,7 +52,8 @@ class Command(BaseCommand):  # type: ignore[misc]
 class DatabaseApi(Backend, API):  # type: ignore[misc]
     """Offers ovsdbapp's generic commands, such as `db_create` and `db_set`, for one database."""
 
-    # Backend stores its connection in the class. A daemon has several databases, so each instance needs one.
+    # ovsdbapp's `Backend` stores its connection in a class attribute. The daemon uses several databases, so
+    # each instance needs its own connection.
     ovsdb_connection: Any = None
 
     def __init__(self, client: Client) -> None:
@@ -98,7 +108,9 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             if status in (txn.SUCCESS, txn.UNCHANGED):
                 return [command.result for command in self.commands]
             if replica.change_seqno != seqno:
-                continue  # The cause may be a row that the replica did not have yet.
+                # Retry, because the transaction may have failed on a row that the replica has only now
+                # received.
+                continue
             # If another client wrote first, the next attempt needs that client's change in the replica.
             refusal = client.refusal(txn)
             while replica.change_seqno == seqno:
@@ -123,7 +135,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
                 txn.abort()
                 raise
             txn.commit()
-            txn._operations = []  # Free the request of a large topology before its equally large reply comes.
+            # Free the request's memory now. For a large topology, the reply is as large as the request.
+            txn._operations = []
         next_server_time = time.monotonic() + self.timeout / SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
             self._wait_for_server(MAYBE_STORED, until=next_server_time)

@@ -10,23 +10,36 @@ from vswitchctl.time_scale import scaled
 
 _BFD_MS: Final = f"{scaled(300):.0f}"
 BFD: Final = {"enable": "true", "min_rx": _BFD_MS, "min_tx": _BFD_MS}
-"""Interface.bfd of a tunnel, ovs-vswitchd.conf.db(5): milliseconds. Three missed packets are a failure (RFC
-5880 section 6.8.4, a detection multiplier of 3), so it is detected within a second."""
+"""Each tunnel has these settings in Interface.bfd (ovs-vswitchd.conf.db(5)).
+
+The intervals are in milliseconds. BFD declares a failure after three missed packets (RFC 5880 section 6.8.4),
+so a broken tunnel is detected within a second.
+"""
 
 
 HEARTBEAT: Final = {"cfm_extended": "true", "cfm_interval": f"{scaled(100):.0f}"}
-"""Interface.other_config of a port with heartbeats, ovs-vswitchd.conf.db(5): milliseconds. Open vSwitch
-checks every 3.5 intervals what it has heard, so a host that falls silent is missed after 350 to 700 ms.
-Extended CCMs go to an address of Nicira's, and so past other uses of 802.1ag on the LAN."""
+"""A port that sends CFM heartbeats has these settings in Interface.other_config.
+
+The interval is in milliseconds (ovs-vswitchd.conf.db(5)). Open vSwitch checks for received heartbeats every
+3.5 intervals, so it detects a silent host after 350 to 700 ms. In extended mode, the heartbeats go to a
+Nicira MAC address and do not interfere with other uses of 802.1ag on the LAN.
+"""
 
 
 def tunnel_down(status: Mapping[str, str]) -> bool | None:
-    """See `ObservedOvs.down`, by Interface.bfd_status; None for a tunnel that works, and other ports."""
+    """Convert Interface.bfd_status to the encoding of `ObservedOvs.down`.
+
+    Return True if the tunnel was up and has failed, and False if it has never been up. Return None for a
+    working tunnel and for other ports.
+    """
     return status.get("flap_count", "0") != "0" if status.get("forwarding") == "false" else None
 
 
 def port_options(spec: OvsPortSpec) -> dict[str, str]:
-    """Interface.options of a patch or a tunnel, ovs-vswitchd.conf.db(5). The flows give a tunnel's key."""
+    """Return Interface.options for a patch port or a tunnel port (ovs-vswitchd.conf.db(5)).
+
+    The tunnel key is set by the OpenFlow flows.
+    """
     if spec.tunnel is not None:
         local, remote, port = spec.tunnel
         return {"local_ip": local, "remote_ip": remote, "dst_port": str(port), "key": "flow"}
@@ -34,7 +47,10 @@ def port_options(spec: OvsPortSpec) -> dict[str, str]:
 
 
 def parse_tunnel(options: Mapping[str, str]) -> TunnelSpec | None:
-    """The tunnel in Interface.options; None for other ports, and for invalid options, which are drift."""
+    """Parse the tunnel settings in Interface.options.
+
+    Return None if the port is not a tunnel or the options are invalid. Invalid options are reported as drift.
+    """
     try:
         return TunnelSpec(options["local_ip"], options["remote_ip"], int(options["dst_port"]))
     except (KeyError, ValueError):

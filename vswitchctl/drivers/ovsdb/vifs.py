@@ -1,8 +1,8 @@
-"""Ports of virtual machines (VIFs): mark them, adopt those that libvirt created, and give them back.
+"""Mark the Open vSwitch ports of VMs (VIFs), and adopt or restore the ports that libvirt created.
 
-libvirt adds the port of an <interface> with <virtualport type='openvswitch'> to the bridge that the XML
-names, with the guest's MAC in external_ids:attached-mac, and deletes it by name, wherever it is,
-when the guest ends.
+For an <interface> with <virtualport type='openvswitch'>, libvirt adds a port to the bridge that the XML
+names. libvirt stores the VM's MAC address in external_ids:attached-mac. When the VM stops, libvirt deletes
+the port by name, even if the port has moved to another bridge.
 """
 
 from __future__ import annotations
@@ -15,11 +15,14 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
 DOMAIN_KEY, FORMER_KEY = "vswitchctl-domain", "vswitchctl-former"
-"""external_ids of a virtual machine's Interface in addition to those of ovs-vswitchd.conf.db(5)."""
+"""These keys in external_ids store a VM's domain name and the original bridge and VLAN of its port.
+
+vswitchctl adds them to the standard keys of ovs-vswitchd.conf.db(5).
+"""
 
 
 def vif_ids(marks: VifMarks) -> dict[str, str]:
-    """external_ids of a virtual machine's Interface."""
+    """Return the external_ids for the Interface row of a VM."""
     former = {FORMER_KEY: marks.former} if marks.former else {}
     return {
         "attached-mac": marks.attached_mac,
@@ -32,7 +35,7 @@ def vif_ids(marks: VifMarks) -> dict[str, str]:
 
 
 def parse_vif(ids: Mapping[str, str]) -> VifMarks | None:
-    """The virtual machine's data in the external_ids of an owned Interface; None where it is not a VM's."""
+    """Parse the VM's details in an Interface's external_ids. Return None if the interface has no VM."""
     if DOMAIN_KEY not in ids:
         return None
     iface_id, mac, vm_id = (ids.get(key, "") for key in ("iface-id", "attached-mac", "vm-id"))
@@ -40,7 +43,7 @@ def parse_vif(ids: Mapping[str, str]) -> VifMarks | None:
 
 
 def vlan_words(row: Any) -> str:
-    """A Port's VLAN settings as text, 'tag=5 vlan_mode=access'; '' where it has none."""
+    """Format a port's VLAN settings as text, such as 'tag=5 vlan_mode=access'. The text may be empty."""
     words = [f"tag={row.tag[0]}"] if row.tag else []
     words += [f"trunks={','.join(map(str, sorted(row.trunks)))}"] if row.trunks else []
     words += [f"vlan_mode={row.vlan_mode[0]}"] if row.vlan_mode else []
@@ -48,17 +51,20 @@ def vlan_words(row: Any) -> str:
 
 
 VLAN_MODES = ("access", "dot1q-tunnel", "native-tagged", "native-untagged", "trunk")
-"""Port.vlan_mode: ovs-vswitchd.conf.db(5)."""
+"""These are the valid values of Port.vlan_mode (ovs-vswitchd.conf.db(5))."""
 
 
 def set_vif(ids: Mapping[str, str], spec: OvsPortSpec) -> dict[str, str]:
-    """external_ids of an Interface: existing ones, our mark, and the data of a virtual machine's port."""
+    """Return a copy of an Interface's external_ids with the ownership mark and any VM details added."""
     other_ids = {key: value for key, value in ids.items() if key not in (DOMAIN_KEY, FORMER_KEY)}
     return {**other_ids, OWNER_KEY: spec.owner.text, **(vif_ids(spec.vif) if spec.vif is not None else {})}
 
 
 def adopt(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
-    """Move the Port that libvirt created for this NIC from `bridge` to `ours`. Raises Conflict for others."""
+    """Move the port that libvirt created for a VM from `bridge` to the bridge `ours`.
+
+    Raises Conflict if the port does not have the VM's MAC address, or if its VLAN settings have just changed.
+    """
     row.verify("external_ids")
     macs = [interface.external_ids.get("attached-mac", "").lower() for interface in row.interfaces]
     if spec.vif is None or macs != [spec.vif.attached_mac]:
@@ -79,9 +85,10 @@ def adopt(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
 
 
 def give_back(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
-    """Restore a Port that libvirt created to its former bridge and VLAN; returns that bridge.
+    """Restore a port that libvirt created to its original bridge and VLAN, and return that bridge.
 
-    None for a port to delete: libvirt did not create it, or its former bridge or its device is gone.
+    Return None if the caller must delete the port instead. That is the case if libvirt did not create the
+    port, or if the original bridge or the device no longer exists.
     """
     (interface, *_) = row.interfaces
     name, *words = interface.external_ids.get(FORMER_KEY, "").split(" ")
@@ -89,9 +96,9 @@ def give_back(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
     if former_bridge is None or only(interface.error):
         return None
     for marked_row in (row, interface):
-        ours = (OWNER_KEY, DOMAIN_KEY, FORMER_KEY)
+        managed_keys = (OWNER_KEY, DOMAIN_KEY, FORMER_KEY)
         marked_row.external_ids = {
-            key: value for key, value in marked_row.external_ids.items() if key not in ours
+            key: value for key, value in marked_row.external_ids.items() if key not in managed_keys
         }
     qos = only(row.qos)
     if qos is not None and mark(qos) is not None:
@@ -104,7 +111,7 @@ def give_back(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
 
 
 def _set_vlan(row: Any, words: Mapping[str, str]) -> None:
-    """Restore VLAN settings from the text of `vlan_words`; invalid values are ignored."""
+    """Restore a port's VLAN settings from the values that `vlan_words` saved. Ignore invalid values."""
     tag, trunks, mode = (words.get(key, "") for key in ("tag", "trunks", "vlan_mode"))
     row.tag = [int(tag)] if tag.isdecimal() else []
     row.trunks = [int(number) for number in trunks.split(",") if number.isdecimal()]

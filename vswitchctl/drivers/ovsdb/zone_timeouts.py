@@ -25,7 +25,7 @@ from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
 from vswitchctl.time_scale import scaled
 
 MARK: Final = "vswitchctl-timeouts"
-"""This key in external_ids is the ownership mark. The rows serve all topologies of the host."""
+"""This key in external_ids marks the timeout rows of vswitchctl, which all topologies of a host share."""
 
 WRITE_TIMEOUT: Final = scaled(10.0)
 
@@ -35,7 +35,10 @@ _TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UD
 def set_zone_timeouts(
     remote: str, zones: Mapping[str, Set[int]], pki_dir: Path | None = None
 ) -> TimeoutResult:
-    """Give the policy to exactly these zones of each datapath type. Raises Unreachable and ApplyError."""
+    """Assign the timeout policy to the given conntrack zones, and remove it from all other zones.
+
+    `zones` is keyed by datapath type. Raises Unreachable and ApplyError.
+    """
     database = SwitchDatabase(remote, None, lambda _: None, WRITE_TIMEOUT, Identity(pki_dir), TIMEOUTS_SCHEMA)
     with closing(database):
         database.require_contact()
@@ -75,7 +78,7 @@ def _plan_transactions(
 
 
 class _Datapath:
-    """The rows of one datapath type, and the ovsdbapp commands that change them."""
+    """Builds the ovsdbapp commands that change the conntrack zones of one datapath type."""
 
     def __init__(self, api: DatabaseApi, kind: str) -> None:
         self._api, self._kind, self._root = api, kind, root_row(api.tables)
@@ -89,10 +92,11 @@ class _Datapath:
         self._policy = policies.pop() if len(policies) == 1 else None
 
     def has_lost_policy(self) -> bool:
-        """Check whether the zones must be deleted and added again before they have the policy.
+        """Check whether ovs-vswitchd has lost the timeout policy, so that the zones must be recreated.
 
-        ovs-vswitchd forgets the policies with the last bridge of a datapath, and does not apply unchanged
-        rows again (ct_zones_reconfigure in vswitchd/bridge.c). The policy's mark therefore lists the bridges.
+        ovs-vswitchd discards the policies when the last bridge of a datapath is deleted, and does not apply
+        unchanged rows again (ct_zones_reconfigure in vswitchd/bridge.c). To detect this case, the policy's
+        external_ids list the bridges that existed when the policy was written.
         """
         mark = self._policy.external_ids.get(MARK, "") if self._policy else ""
         return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
@@ -107,14 +111,14 @@ class _Datapath:
             yield IncrementNextCfgCommand(self._api)
 
     def assign(self, zones: Set[int]) -> Iterator[Command]:
-        """Give the policy to these zones, and remove it from all other zones."""
+        """Assign the timeout policy to the given zones, and remove it from all other zones."""
         api, policy, mark = self._api, self._policy, {MARK: "nat"}
         columns = {"timeouts": _TIMEOUTS, "external_ids": {MARK: " ".join(sorted(self.bridges))}}
         if policy is None:
             policy = api.db_create("CT_Timeout_Policy", **columns)
             yield policy
         elif any(getattr(policy, column) != value for column, value in columns.items()):
-            # db_set alone would keep the other keys of a map.
+            # Clear the columns first, because `db_set` would keep the old keys of a map.
             yield from (api.db_clear("CT_Timeout_Policy", policy.uuid, column) for column in columns)
             yield api.db_set("CT_Timeout_Policy", policy.uuid, **columns)
         if self._row is None:
