@@ -1,4 +1,4 @@
-"""Extensions of ovs' OVSDB IDL for both clients: quick JSON and rows, descriptors above 1023, and TLS."""
+"""Extend the OVSDB client of the library `ovs` with faster parsing, poll(2) support and stricter TLS."""
 
 from vswitchctl.drivers.ovsidl.jsonrpc import adopt
 from vswitchctl.drivers.ovsidl.poll import Poll, use_poll

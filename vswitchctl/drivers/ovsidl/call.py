@@ -1,4 +1,4 @@
-"""JSON-RPC client for the processes of Open vSwitch: ovsdb-server, and control sockets (unixctl)."""
+"""Send JSON-RPC requests to ovsdb-server and to the control sockets (unixctl) of Open vSwitch."""
 
 from __future__ import annotations
 
@@ -19,42 +19,42 @@ CONNECT_MS = int(scaled(1000))
 
 
 class CallFailed(Exception):
-    """There was no answer. The text is a complete clause that gives the reason."""
+    """The server did not reply. The exception's message is a complete clause that gives the reason."""
 
 
 class CallRefused(Exception):
-    """The answer is an error."""
+    """The server replied to the request with an error."""
 
 
 def call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
-    """The result of one request. Raises as `calls`, and CallRefused."""
-    (answer,) = calls(remote, [(method, params)], seconds)
-    if isinstance(answer, CallRefused):
-        raise answer
-    return answer
+    """Send one JSON-RPC request and return its result. Raises CallFailed and CallRefused."""
+    (result,) = calls(remote, [(method, params)], seconds)
+    if isinstance(result, CallRefused):
+        raise result
+    return result
 
 
 def calls(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
-    """The result of each request, or a CallRefused, on one new connection. remote: 'unix:PATH', ....
+    """Send requests on a new connection, and return a result or a CallRefused for each request.
 
-    Requests are pipelined: all are sent before the first answer is read. seconds: timeout of each answer
-    after the one before. Raises CallFailed.
+    `remote` is an address such as 'unix:PATH'. All requests are sent before the first reply is read.
+    `seconds` is the timeout for each reply, measured from the previous reply. Raises CallFailed.
     """
-    refused, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_MS)
-    if refused:
+    error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_MS)
+    if error:
         raise CallFailed("the server does not accept connections")
     connection = Connection(stream)
     try:
-        sent = [ovs.jsonrpc.Message.create_request(method, params) for method, params in requests]
-        if any(connection.send(request) for request in sent):
+        messages = [ovs.jsonrpc.Message.create_request(method, params) for method, params in requests]
+        if any(connection.send(request) for request in messages):
             raise CallFailed("the server closed the connection")
-        return [_answer(connection, request, seconds) for request in sent]
+        return [_answer(connection, request, seconds) for request in messages]
     finally:
         connection.close()
 
 
 def _answer(connection: Connection, request: ovs.jsonrpc.Message, seconds: float) -> Any:
-    """Wait for the answer to a request; answers come in the order of requests."""
+    """Wait for the reply to a request. Replies arrive in the same order as the requests."""
     deadline = time.monotonic() + seconds
     while True:
         connection.run()

@@ -18,29 +18,36 @@ from typing import Any
 from ovs import jsonrpc
 
 READ_BYTES = 1 << 18
-"""Maximum size of one read: about what a Unix socket buffers (net.core.wmem_default)."""
+"""One read returns at most this many bytes.
+
+The value is about the buffer size of a Unix socket (net.core.wmem_default).
+"""
 
 
 class Connection(jsonrpc.Connection):  # type: ignore[misc]
-    """One stream of messages, which have no separator (RFC 7047 section 4).
+    """Sends and receives JSON-RPC messages on a stream without separators (RFC 7047 section 4).
 
-    most: maximum number of bytes received, after which it ends; 0 for no limit.
+    The connection is closed after it has received more than `most` bytes. If `most` is 0, there is no limit.
     """
 
     def __init__(self, stream: Any, most: int = 0) -> None:
         super().__init__(stream)
-        self.output = bytearray()  # instead of a text
+        # The base class buffers its output as a string, but this class buffers bytes.
+        self.output = bytearray()
         self._most = most
         self._bytes_to_text = codecs.getincrementaldecoder("utf-8")()
         self._pieces: list[str] = []
         self._whole: deque[jsonrpc.Message] = deque()
 
     def send(self, msg: jsonrpc.Message) -> int:
-        """Send a message, or keep what the socket does not take yet for `run`; returns 0 or an errno."""
+        """Send a message, and return 0 or an errno.
+
+        If the socket does not accept the whole message, `run` sends the rest later.
+        """
         if not self.status:
-            waits = bool(self.output)
+            has_backlog = bool(self.output)
             self.output += _ENCODER.encode(msg.to_json()).encode()
-            if not waits:
+            if not has_backlog:
                 self.run()
         return int(self.status)
 
@@ -55,7 +62,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
                 del self.output[:sent]
 
     def recv(self) -> tuple[int, Any]:
-        """(0, message), or (errno, None): EAGAIN where no message is complete yet."""
+        """Return (0, message) or (errno, None). The errno is EAGAIN if no message is complete yet."""
         while not self._whole and not self.status:
             error, data = self.stream.recv(READ_BYTES)
             if error == errno.EAGAIN:
@@ -77,7 +84,10 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
             self.stream.recv_wait(poller)
 
     def _take(self, data: bytes) -> None:
-        """Buffer bytes, and parse only once they end like a message, as only then the last is complete."""
+        """Buffer received bytes, and parse the buffer if it ends with a closing brace.
+
+        With any other ending, the last message cannot be complete.
+        """
         try:
             self._pieces.append(self._bytes_to_text.decode(data))
         except UnicodeDecodeError:
@@ -105,7 +115,10 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 
 def _message(value: Any) -> Any:
-    """Raises ValueError where it is no JSON-RPC message (ovs then returns the reason as a text)."""
+    """Convert a JSON value to a JSON-RPC message. Raises ValueError if the value is invalid.
+
+    The library `ovs` reports an invalid message by returning the reason as a string.
+    """
     message = jsonrpc.Message.from_json(value)
     if not isinstance(message, jsonrpc.Message):
         raise ValueError(message)
@@ -113,14 +126,14 @@ def _message(value: Any) -> Any:
 
 
 class Session(jsonrpc.Session):  # type: ignore[misc]
-    """ovs' reconnecting session with the `Connection` above."""
+    """Extends the reconnecting session of the library `ovs` to use this module's `Connection`."""
 
     rpc: Any
     most = 0
-    """See `Connection`."""
+    """Each connection may receive at most this many bytes. The value 0 means no limit."""
 
     locate: Callable[[], str] | None = None
-    """Returns the remote for the next attempt to connect; None: always the same."""
+    """This function returns the server address for each connection attempt. If None, addresses are fixed."""
 
     def pick_remote(self) -> None:
         if self.locate is not None:
@@ -130,11 +143,15 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
     def run(self) -> None:
         super().run()
         if self.rpc is not None and not isinstance(self.rpc, Connection):
-            self.rpc = Connection(self.rpc.stream, self.most)  # created within run() and not used yet
+            # The base class has just created this connection and has not used it, so replacing it is safe.
+            self.rpc = Connection(self.rpc.stream, self.most)
 
 
 def adopt(session: jsonrpc.Session, most: int = 0) -> Session:
-    """Replace an ovs session that has not been run yet by one of this class. most: see `Connection`."""
+    """Return a `Session` that replaces an unused session of the library `ovs`.
+
+    Each connection may receive at most `most` bytes. If `most` is 0, there is no limit.
+    """
     adopted = Session(session.reconnect, None, session.remotes)
     adopted.most = most
     adopted.pick_remote()

@@ -9,7 +9,10 @@ import ovs.poller
 
 
 class Poll:
-    """One wait. Unlike with `select.poll`, a descriptor registered twice waits for both events."""
+    """Collects file descriptors for one call of poll(2).
+
+    Unlike `select.poll`, this class combines the event masks if a descriptor is registered twice.
+    """
 
     def __init__(self) -> None:
         self._events: dict[int, int] = {}
@@ -26,5 +29,5 @@ class Poll:
 
 
 def use_poll() -> None:
-    """Make every Poller of this process use `Poll`: ovs/poller.py intends its class to be replaced."""
+    """Make every `ovs` Poller in this process use `Poll`. ovs/poller.py supports this replacement."""
     ovs.poller.SelectPoll = Poll

@@ -24,35 +24,37 @@ LOG = logging.getLogger(__name__)
 _Columns: Any = getattr(idl, "ColumnDefaultDict", dict)
 
 LARGE = 1000
-"""Number of members from which on a set is not read with the rest of its row."""
+"""A set with more members than this is parsed on first use, not with the rest of its row."""
 
 _INVALID = (error.Error, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
-"""Exceptions of ovs' library, and of what is here, on a value that its column does not take."""
+"""Parsing raises one of these exceptions if a value does not match the type of its column."""
 
 
 class PlainColumns(_Columns):  # type: ignore[misc]
-    """The columns of a row as values of Python: texts, numbers, UUIDs, and of these tuples and dictionaries.
+    """Stores the columns of a row as plain Python values, such as strings, tuples and dictionaries.
 
-    ovs asks for a `Datum`, and gets a new one. Kept, these would take ten times the memory: each value is an
-    object in a dictionary of its own. What the row lacks has its default.
+    A `Datum` object is created whenever the library `ovs` requests a column. Storing `Datum` objects would
+    need ten times the memory, because each value is an object in a separate dictionary. A missing column has
+    its default value.
     """
 
     __slots__ = ("_received",)
 
     def __init__(self, table: Any, received: dict[str, Any]) -> None:
-        """received: the row as it came. Until it is read it is kept as bytes, in a fifth of the memory.
+        """Store the received row in serialized form, which needs a fifth of the memory, until it is read.
 
-        It is emptied, so that the rows of a large update reuse the memory of the message.
+        The dictionary `received` is emptied, so that the rows of a large update can reuse the memory of the
+        message.
         """
         super().__init__(table)
         self._received: bytes | None = marshal.dumps(received)
         received.clear()
 
     def plain(self, name: str) -> Any:
-        """A column's value. Raises KeyError where there is none of this name."""
+        """Return the value of a column. Raises KeyError if the column does not exist."""
         received = self._received
         if received is not None:
-            self._read(marshal.loads(received))  # noqa: S302  # this process has made these bytes
+            self._read(marshal.loads(received))  # noqa: S302  # This process serialized these bytes.
         value = dict.get(self, name, self)
         if type(value) is bytes:
             self._take(name, marshal.loads(value))  # noqa: S302
@@ -60,13 +62,17 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         return self._table.defaults[name] if value is self else value
 
     def _read(self, received: Mapping[str, Any]) -> None:
-        """Large sets stay bytes until they are asked for: a topology's row refers to all of its parts."""
+        """Parse the columns of a received row, but leave large sets serialized until they are needed.
+
+        Large sets occur because the row of a topology refers to all parts of the topology.
+        """
         for name, value in received.items():
             if type(value) is list and len(value) == 2 and type(value[1]) is list and len(value[1]) > LARGE:
                 dict.__setitem__(self, name, marshal.dumps(value))
             else:
                 self._take(name, value)
-        self._received = None  # not before: another thread may read this row, too
+        # Clear the serialized row last, because another thread may be reading this row too.
+        self._received = None
 
     def _take(self, name: str, value: Any) -> None:
         kinds, refused = self._table.kinds, self._table.refused
@@ -75,7 +81,9 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         except _INVALID:
             dict.pop(self, name, None)
             column = name if name in kinds else ""
-            if column not in refused:  # a remote machine may send any number of them, of any length
+            # Log only one truncated warning per column, because a remote server can send any number of
+            # invalid values of any length.
+            if column not in refused:
                 refused.add(column)
                 LOG.warning(
                     "the server sent an invalid value for column %.60s of table %s: %.200r",
@@ -107,22 +115,27 @@ def _plain(datum: Datum) -> Any:
 
 
 def _datum(kind: Any, value: Any) -> Datum:
-    key = kind.key.type
+    key_type = kind.key.type
     if kind.is_map():
-        of = kind.value.type
-        return Datum(kind, {Atom(key, one): Atom(of, other) for one, other in value.items()})
-    return Datum(kind, dict.fromkeys(Atom(key, one) for one in ((value,) if kind.is_scalar() else value)))
+        value_type = kind.value.type
+        return Datum(kind, {Atom(key_type, item): Atom(value_type, mapped) for item, mapped in value.items()})
+    return Datum(
+        kind, dict.fromkeys(Atom(key_type, item) for item in ((value,) if kind.is_scalar() else value))
+    )
 
 
 _OF_TRANSACTIONS = frozenset({"_changes", "_mutations", "_prereqs"})
-"""Dictionaries of a row for what a transaction does to it: ovs/db/idl.py. `_changes` None: it is deleted."""
+"""In these attributes of a row, ovs/db/idl.py records what a transaction does to the row.
+
+`_changes` is None if the transaction deletes the row.
+"""
 
 
 def _committed(row: Any) -> PlainColumns | None:
-    """The columns of a row that no transaction has touched, else None."""
-    own = row.__dict__
-    data = own["_data"]
-    untouched = own.get("_changes", _NOTHING) == _NOTHING and not own.get("_mutations")
+    """Return the columns of a row, or None if a pending transaction has modified the row."""
+    attributes = row.__dict__
+    data = attributes["_data"]
+    untouched = attributes.get("_changes", _NOTHING) == _NOTHING and not attributes.get("_mutations")
     return data if untouched and type(data) is PlainColumns else None
 
 
@@ -130,13 +143,14 @@ _NOTHING: Mapping[str, Any] = {}
 
 
 class QuickRow(idl.Row):  # type: ignore[misc]
-    """Reads a value at once where no transaction has touched the row."""
+    """Reads column values directly, without conversion, unless a transaction has modified the row."""
 
     def __init__(self, replica: Any, table: Any, uuid: UUID, data: Any, persist_uuid: bool = False) -> None:
-        """As ovs' own, without `_OF_TRANSACTIONS`: each is made when a transaction asks for it."""
-        own = self.__dict__  # one by one, so that all rows share their keys: PEP 412
-        own["uuid"], own["_idl"], own["_table"] = uuid, replica, table
-        own["_data"], own["_persist_uuid"] = data, persist_uuid
+        """Initialize the row like `idl.Row`, but create the transaction dictionaries only on first use."""
+        # Set the attributes one at a time, so that the dictionaries of all rows share their keys (PEP 412).
+        attributes = self.__dict__
+        attributes["uuid"], attributes["_idl"], attributes["_table"] = uuid, replica, table
+        attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
 
     def __getattr__(self, name: str) -> Any:
         if name in _OF_TRANSACTIONS:
@@ -146,7 +160,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
             return super().__getattr__(name)
         try:
             value = data.plain(name)
-        except KeyError:  # ovs' own raises the AttributeError
+        except KeyError:  # The base class raises the AttributeError for an unknown column.
             return super().__getattr__(name)
         kind = type(value)
         if kind is str or kind is int or kind is bool:
@@ -157,14 +171,17 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         return list(value) if kind is tuple else dict(value) if kind is dict else value
 
     def _referring(self, base: Any, value: Any) -> Any:
-        """The rows that a column refers to, of a set in ovs' order; those that are not there are left out."""
+        """Return the rows that a column refers to, omitting rows that are not in the replica.
+
+        The members of a set have the same order as in the library `ovs`.
+        """
         if type(value) is not tuple:
             return _datum(base, value).to_python(self._uuid_to_row)
-        there = self._idl.tables[base.key.ref_table.name].rows
-        return [row for one in value if (row := there.get(one)) is not None]
+        rows = self._idl.tables[base.key.ref_table.name].rows
+        return [row for uuid in value if (row := rows.get(uuid)) is not None]
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """As ovs' own, which reads the former value first, for indexes that may have it."""
+        """Write a column without first reading its old value, which `idl.Row` needs only for indexes."""
         replica = self._idl
         if self._table.rows.indexes or replica.readonly or not replica.txn or self._changes is None:
             super().__setattr__(name, value)
@@ -173,22 +190,25 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         try:
             datum = Datum.from_python(column.type, value, _reference)
         except error.Error:
-            super().__setattr__(name, value)  # which logs it
+            super().__setattr__(name, value)  # The base class logs the invalid value.
         else:
             replica.txn._write(self, column, datum)
 
 
 def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
-    """Several columns of a row, none of which refers to others: what `getattr` gives for each."""
+    """Return the values of several columns of a row, as `getattr` would return them.
+
+    The columns must not contain references to other rows.
+    """
     data = _committed(row)
     if data is None:
         return {name: getattr(row, name) for name in names}
-    found = {}
+    values = {}
     for name in names:
         value = data.plain(name)
         kind = type(value)
-        found[name] = list(value) if kind is tuple else dict(value) if kind is dict else value
-    return found
+        values[name] = list(value) if kind is tuple else dict(value) if kind is dict else value
+    return values
 
 
 def _reference(value: Any) -> Any:
@@ -196,30 +216,35 @@ def _reference(value: Any) -> Any:
 
 
 def use_quick_rows() -> None:
-    """Make every Idl of this process create such rows: ovs has no other place for it."""
+    """Make every `Idl` in this process use `QuickRow`. The library `ovs` has no per-instance setting."""
     idl.Row = QuickRow
 
 
 class QuickParser:
-    """Base of an Idl that takes new rows as they come: ovsdb-server(7) leaves out columns with their default.
+    """Makes an `Idl` store new rows as received, without filling in default values.
 
-    Replaces two methods that are private to ovs' Idl. Where a version has none of these names, its own run.
+    The server omits columns that have their default value (ovsdb-server(7)). This mixin overrides two private
+    methods of `Idl`. If a version of the library `ovs` names those methods differently, the library's own
+    methods run instead.
     """
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
-        """Add nothing: a column that did not come has its default."""
+        """Do nothing, because `PlainColumns` supplies the default of a missing column when it is read."""
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
         if type(row._data) is PlainColumns:
             return bool(super()._Idl__row_update(table, row, row_json))  # type: ignore[misc]
         if not isinstance(row_json, dict):
             raise TypeError(f"the server sent an invalid row for table {table.name}: {row_json!r:.200}")
-        if "defaults" not in vars(table):  # which all rows share; ovs looks a type up in three steps
+        # Cache the column types and defaults once per table, because `ovs` needs three lookups to find a
+        # type.
+        if "defaults" not in vars(table):
             table.kinds = {name: column.type for name, column in table.columns.items()}
             table.refused = set[str]()
             table.defaults = {name: _default(kind) for name, kind in table.kinds.items()}
         row.__dict__["_data"] = PlainColumns(table, row_json)
-        # A new row is a change also where all of its columns have their defaults: then nothing of them came.
+        # A new row always counts as a change, even if the server sent no columns because all have default
+        # values.
         return True
 
 
@@ -231,26 +256,26 @@ def _default(kind: Any) -> Any:
 
 
 def _received(kind: Any, value: Any) -> Any:
-    """The value of a column in a message, in the shortest way where it is one that the column takes."""
+    """Convert a received column value to a plain Python value, with fast paths for common types."""
     if kind.value is None:
         if _is_plain(kind.key, value):
             return value if kind.is_scalar() else (value,)
         if kind.key.type is UuidType and value[0] == "set":
-            # In the order of their numbers: ovsdb-server writes them in lower case.
-            return tuple(map(UUID, sorted([one for _, one in value[1]])))
+            # Sorting the UUID strings gives numeric order, because ovsdb-server writes them in lower case.
+            return tuple(map(UUID, sorted([uuid for _, uuid in value[1]])))
     elif value[0] == "map" and all(
-        _is_plain(kind.key, one) and _is_plain(kind.value, other) for one, other in value[1]
+        _is_plain(kind.key, key) and _is_plain(kind.value, mapped) for key, mapped in value[1]
     ):
         return dict(value[1])
     return _plain(Datum.from_json(kind, value))
 
 
 def _is_plain(base: Any, value: Any) -> bool:
-    """Whether it is a text or a whole number that a column of this type takes."""
+    """Return whether `value` is a string, integer or boolean that is valid for the OVSDB type `base`."""
     if _TYPES.get(type(value)) is not base.type:
         return False
     if base.enum is not None:
-        return any(value == one.value for one in base.enum.values)
+        return any(value == atom.value for atom in base.enum.values)
     return (base.min is None or base.min <= value) and (base.max is None or value <= base.max)
 
 

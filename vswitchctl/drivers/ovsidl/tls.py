@@ -1,8 +1,10 @@
-"""Mutual TLS for ovs' streams, with verified server names and the reasons of failures.
+"""Provide mutual TLS for the library `ovs`, with server name verification and readable errors.
 
-ovs' own TLS accepts any certificate of the authority as the server's, so that any host with one could
-impersonate the database. It also reduces every failure to a number. Files are read for each connection, so a
-renewed certificate is used by the next one.
+The library's own TLS accepts any server certificate that the CA has signed, so any host with a certificate
+could impersonate the database. The library also reduces every failure to an error number.
+
+This module reads the certificate files for each connection, so a renewed certificate takes effect on the next
+connection.
 """
 
 from __future__ import annotations
@@ -30,13 +32,14 @@ if TYPE_CHECKING:
 ISSUE = "issue a certificate with 'vswitchctl pki issue' on the host that has the CA"
 
 CERTIFICATE_REMEDY = "run 'vswitchctl doctor' to find the faulty certificate and the command that renews it"
-"""The remedy for a connection that failed with `Identity.failure`."""
+"""Error messages give this advice if a connection has failed because of TLS (`Identity.failure`)."""
 
 
 class Identity:
-    """The client certificate: `ca.crt`, `host.crt` and `host.key` of a directory; None for no certificate.
+    """Provides the TLS client credentials from `ca.crt`, `host.crt` and `host.key` in a directory.
 
-    failure: why TLS failed on the last connection, continuing a sentence about the server; '' if it did not.
+    `directory` is None if there is no certificate. `failure` explains why TLS failed on the last connection,
+    and is empty if TLS did not fail.
     """
 
     def __init__(self, directory: Path | None) -> None:
@@ -44,22 +47,25 @@ class Identity:
         self.failure = ""
 
     def context(self) -> ssl.SSLContext:
-        """The context of one connection. Raises UserError if a file is missing, wrong, or open to others."""
+        """Create the TLS context for one connection.
+
+        Raises UserError if a file is missing or invalid, or if other users can access the key.
+        """
         if self.directory is None:
             raise UserError(
                 "no client certificate was specified",
                 "specify a directory that contains ca.crt, host.crt and host.key",
             )
-        authority, certificate, key = (self.directory / name for name in ("ca.crt", "host.crt", "host.key"))
-        for path in (authority, certificate):
+        ca_file, certificate, key = (self.directory / name for name in ("ca.crt", "host.crt", "host.key"))
+        for path in (ca_file, certificate):
             if not path.is_file():
                 raise UserError(f"{path} is missing", ISSUE)
         check_private(key, "the key", ISSUE)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         try:
-            context.load_verify_locations(authority)
-            # Without this, OpenSSL would prompt for the password of an encrypted key.
+            context.load_verify_locations(ca_file)
+            # Pass an empty password, or OpenSSL would prompt for the password of an encrypted key.
             context.load_cert_chain(certificate, key, password=lambda: b"")
         except (ssl.SSLError, OSError) as error:
             raise UserError(
@@ -69,23 +75,28 @@ class Identity:
         return context
 
     def check(self) -> ssl.SSLContext:
-        """As `context`. Raises UserError also if expired or of another authority: servers give no reason."""
-        from cryptography import x509  # the import takes 50 ms, and only TLS needs it
+        """Verify the client certificate, and return the TLS context for one connection.
+
+        Raises UserError if `context` fails, or if the certificate has expired or was signed by another CA. A
+        server would reject such a certificate without giving a reason.
+        """
+        # Import `cryptography` here, because the import takes 50 ms and only TLS needs it.
+        from cryptography import x509
 
         context = self.context()
         directory = cast(Path, self.directory)
-        shown = x509.load_pem_x509_certificate((directory / "host.crt").read_bytes())
-        authorities = x509.load_pem_x509_certificates((directory / "ca.crt").read_bytes())
-        if not any(_issued_by(shown, authority) for authority in authorities):
+        certificate = x509.load_pem_x509_certificate((directory / "host.crt").read_bytes())
+        ca_certificates = x509.load_pem_x509_certificates((directory / "ca.crt").read_bytes())
+        if not any(_issued_by(certificate, ca) for ca in ca_certificates):
             raise UserError(f"the certificate {directory}/host.crt is not signed by the CA in ca.crt", ISSUE)
-        if shown.not_valid_after_utc < datetime.now(UTC):
-            ended = f"{shown.not_valid_after_utc:%Y-%m-%d}"
-            raise UserError(f"the certificate {directory}/host.crt expired on {ended}", ISSUE)
+        if certificate.not_valid_after_utc < datetime.now(UTC):
+            expiry_date = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
+            raise UserError(f"the certificate {directory}/host.crt expired on {expiry_date}", ISSUE)
         return context
 
     @contextlib.contextmanager
     def shown(self) -> Iterator[None]:
-        """Use this identity for connections to 'ssl:' remotes that are opened in this context."""
+        """Use this client certificate for all 'ssl:' connections that are opened inside the `with` block."""
         ovs.stream.Stream.register_method("ssl", TlsStream)
         token = _IDENTITY.set(self)
         try:
@@ -94,11 +105,14 @@ class Identity:
             _IDENTITY.reset(token)
 
     def describe_failure(self, peer: str) -> str:
-        """Return the last failure with `peer`, such as 'the switch', as its subject, or '' if none failed."""
+        """Describe the last TLS failure, or return '' if there was no failure.
+
+        `peer` is the name of the server in the description, such as 'the switch'.
+        """
         return self.failure.replace("the peer", peer, 1)
 
     def note(self, error: ssl.SSLError) -> None:
-        """Record why the server's certificate was refused, or the server refused ours."""
+        """Record why the client or the server rejected the TLS connection."""
         if isinstance(error, ssl.SSLCertVerificationError):
             self.failure = f"the peer presented an invalid certificate: {error.verify_message}"
         else:
@@ -119,7 +133,7 @@ _IDENTITY: ContextVar[Identity | None] = ContextVar("identity", default=None)
 
 
 class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
-    """A TLS connection with the identity of the context that it is opened in: see `Identity.shown`."""
+    """Implements a TLS connection that uses the client certificate selected by `Identity.shown`."""
 
     def __init__(self, connection: Any, name: str, status: int, is_server: bool = False) -> None:
         super().__init__(connection, name, status, is_server)
@@ -137,16 +151,18 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
             identity.failure = f"the peer cannot be contacted, because {error.message}"
             return errno.EACCES, None
         address = ovs.socket_util.inet_parse_active(suffix, 0, raises=False)
-        family, plain = ovs.socket_util.inet_create_socket_active(socket.SOCK_STREAM, address)
-        if plain is None:
+        family, tcp_socket = ovs.socket_util.inet_create_socket_active(socket.SOCK_STREAM, address)
+        if tcp_socket is None:
             return family, None
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        secured = context.wrap_socket(plain, do_handshake_on_connect=False, server_hostname=address[0])
-        status = ovs.socket_util.inet_connect_active(secured, address, family, dscp)
-        return (status, None) if status else (0, secured)
+        tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        tls_socket = context.wrap_socket(
+            tcp_socket, do_handshake_on_connect=False, server_hostname=address[0]
+        )
+        status = ovs.socket_util.inet_connect_active(tls_socket, address, family, dscp)
+        return (status, None) if status else (0, tls_socket)
 
     def connect(self) -> int:
-        """0 once the handshake is complete; EAGAIN until then, or another errno."""
+        """Continue the TLS handshake. Return 0 when done, EAGAIN while in progress, or another errno."""
         status = int(ovs.stream.Stream.connect(self))
         if status:
             return status
@@ -172,7 +188,7 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
             super().connect_wait(poller)
 
     def recv(self, size: int) -> tuple[int, bytes]:
-        """(0, bytes), b'' at the end of the stream; or (errno, b'')."""
+        """Return (0, data) on success, (0, b'') at the end of the stream, or (errno, b'') on an error."""
         status = self.connect()
         if status:
             return status, b""
@@ -182,7 +198,8 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
             return errno.EAGAIN, b""
         except ssl.SSLZeroReturnError:
             return 0, b""
-        except ssl.SSLError as error:  # with TLS 1.3 a server refuses our certificate only now
+        # With TLS 1.3, the rejection of a client certificate arrives only after the handshake.
+        except ssl.SSLError as error:
             self._note(error)
             return errno.EPROTO, b""
         except OSError as error:
