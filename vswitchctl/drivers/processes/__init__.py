@@ -1,1 +1,1 @@
-"""Processes of Open vSwitch and of the intent database: start, supervise, control and stop them."""
+"""Start, supervise, control and stop the processes of Open vSwitch and of the intent database."""

@@ -1,4 +1,4 @@
-"""Access of other hosts to the intent database: TLS options of ovsdb-server, listener, and RBAC role."""
+"""Configure the TLS options, listener and RBAC role through which other hosts use the intent database."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.database_copy import DATABASE, Rows, transact, write_file
 
 HOST_ROLE: Final = "host"
-"""The role of hosts that connect by the gate (relay); its permissions are in the database's RBAC_Role."""
+"""Hosts that connect through the OVSDB relay get this role. The table RBAC_Role holds its permissions."""
 
 HOST_MAY_WRITE: Final = {
     "Host": "name",
@@ -17,14 +17,15 @@ HOST_MAY_WRITE: Final = {
         ("Applied", "Failed_Tunnel", "Move", "Arrival", "Member", "Migration", "Departure"), "host"
     ),
 }
-"""Tables, and the column that has to be the common name of the certificate.
+"""A host may write to these tables if the given column equals the common name of its certificate.
 
-Rows are inserted and deleted, never changed. A relay checks permissions with its own copy, so in a race it
-may not know another host's row: a report may then be deleted, and its host writes it again, but never forged.
+Hosts may insert and delete rows, but not update them. A relay checks permissions against its own copy of the
+database, which may not yet contain another host's new row. In that race, a host could delete the other host's
+row, which the other host then writes again. A host can never forge a row.
 """
 
 LISTENER: Final = "db:Listener,Root,remotes"
-"""ovsdb-server(1): a remote gets a role only by a row of a database."""
+"""The listener is configured in a database row, because only then can it have a role (ovsdb-server(1))."""
 
 _SCHEMA: Final[dict[str, Any]] = {
     "name": "Listener",
@@ -35,15 +36,15 @@ _SCHEMA: Final[dict[str, Any]] = {
             "isRoot": True,
         },
         "Remote": {"columns": {"target": {"type": "string"}, "role": {"type": "string"}}},
-        # Clients can access this database, too. Without this table ovsdb-server would let every role write
-        # here, and so get another role (privilege escalation); the empty table permits none.
+        # Clients can also access the listener's database. Without an RBAC_Role table, ovsdb-server would let
+        # any client write to this database and give itself another role. The empty table forbids all writes.
         "RBAC_Role": {"columns": {"name": {"type": "string"}}, "isRoot": True},
     },
 }
 
 
 def grant_roles(remote: str) -> None:
-    """Write the role of hosts and its permissions into the intent database. Raises Unreachable, UserError."""
+    """Write the RBAC role for hosts into the intent database. Raises Unreachable and UserError."""
     permissions = [
         {
             "op": "insert", "table": "RBAC_Permission", "uuid-name": f"may_{table}",
@@ -57,7 +58,10 @@ def grant_roles(remote: str) -> None:
 
 
 def write_listener(path: Path, target: str) -> None:
-    """Write a database that makes ovsdb-server listen at `target` ('pssl:6641:192.0.2.1') for hosts."""
+    """Write a database file that makes ovsdb-server listen for other hosts.
+
+    `target` is the listening address, such as 'pssl:6641:192.0.2.1'.
+    """
     root, remote = "00000000-0000-4000-8000-000000000001", "00000000-0000-4000-8000-000000000002"
     rows: Rows = {
         "Root": {root: {"remotes": ["uuid", remote]}},
@@ -67,7 +71,10 @@ def write_listener(path: Path, target: str) -> None:
 
 
 def tls_arguments(directory: Path) -> tuple[str, ...]:
-    """ovsdb-server's TLS options; it reloads changed files. Raises UserError if one is missing or wrong."""
+    """Return the TLS options for ovsdb-server, which reloads the files whenever they change.
+
+    Raises UserError if a certificate or key file is missing or invalid.
+    """
     Identity(directory).context()
     return (
         f"--private-key={directory / 'host.key'}",

@@ -1,4 +1,4 @@
-"""Database files of ovsdb-server: create, upgrade to a newer schema, write to one that no server has open."""
+"""Create, upgrade and modify OVSDB database files while no server has them open."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OVS_PACKAGE: Final = (
 )
 
 _SBIN: Final = ":/usr/local/sbin:/usr/sbin:/sbin"
-"""Directories of the daemons, which a user's PATH may lack."""
+"""The Open vSwitch daemons are installed in these directories, which a user's PATH may lack."""
 
 TOOL_SECONDS: Final = scaled(120.0)
 
@@ -28,7 +28,7 @@ CLUSTERED: Final = b"OVSDB CLUSTER "
 
 
 def find_program(name: str) -> str:
-    """The path of a program of Open vSwitch. Raises UserError where it is not installed."""
+    """Return the path of an Open vSwitch program. Raises UserError if the program is not installed."""
     path = shutil.which(name, path=os.environ.get("PATH", "") + _SBIN)
     if path is None:
         raise UserError(f"'{name}' is not installed", OVS_PACKAGE)
@@ -36,33 +36,38 @@ def find_program(name: str) -> str:
 
 
 def prepare_database(file: Path, schema: Path, initial: Sequence[Mapping[str, object]] = ()) -> None:
-    """Create `file` with `schema` and the operations `initial`, or upgrade it to `schema` if it is older.
+    """Create a database file, or upgrade an existing file that has an older schema.
 
-    A file of a newer MINOR version stays (an older program can use it); the file before an upgrade is kept as
-    'FILE.before-VERSION'. Raises UserError: a newer MAJOR version, or data that the new schema refuses.
+    The operations in `initial` run only on a new file. Before an upgrade, the file is copied to
+    'FILE.before-VERSION'. A file with a newer minor version is compatible, and is left unchanged.
+
+    Raises UserError if the file has a newer major version, or if its data violates the new schema.
     """
     if not file.exists():
         make_private(file.parent)
         _create(file, schema, initial)
         return
-    have, want = run_tool("db-version", str(file)).strip(), run_tool("schema-version", str(schema)).strip()
-    if numbers(have)[0] > numbers(want)[0]:
+    file_version, schema_version = (
+        run_tool("db-version", str(file)).strip(),
+        run_tool("schema-version", str(schema)).strip(),
+    )
+    if numbers(file_version)[0] > numbers(schema_version)[0]:
         raise UserError(
             (
                 f"the database file {file} was written by a newer version of vswitchctl (the file has "
-                f"schema {have}, and this version supports schema {want})"
+                f"schema {file_version}, and this version supports schema {schema_version})"
             ),
             (
                 "install the newer version of vswitchctl, or move the file elsewhere to start with an "
                 "empty database"
             ),
         )
-    if numbers(have) < numbers(want):
-        _convert(file, schema, have)
+    if numbers(file_version) < numbers(schema_version):
+        _convert(file, schema, file_version)
 
 
 def is_clustered(file: Path) -> bool:
-    """Whether it is the file of a cluster member: by the header of its first record, ovsdb(5)."""
+    """Return whether a database file belongs to a cluster, judging by its first header (ovsdb(5))."""
     if not file.exists():
         return False
     with file.open("rb") as opened:
@@ -72,8 +77,8 @@ def is_clustered(file: Path) -> bool:
 def transact_file(file: Path, operations: Sequence[Mapping[str, object]]) -> None:
     """Run one transaction (RFC 7047 section 5.2) on a database file that no server has open."""
     database = run_tool("db-name", str(file)).strip()
-    answers = json.loads(run_tool("transact", str(file), json.dumps([database, *operations])))
-    errors = [answer for answer in answers if answer and "error" in answer]
+    results = json.loads(run_tool("transact", str(file), json.dumps([database, *operations])))
+    errors = [result for result in results if result and "error" in result]
     if errors:
         raise UserError(
             f"cannot write to the database file {file}: {errors[0]}",
@@ -82,7 +87,7 @@ def transact_file(file: Path, operations: Sequence[Mapping[str, object]]) -> Non
 
 
 def _create(file: Path, schema: Path, initial: Sequence[Mapping[str, object]]) -> None:
-    """Create the file under another name first, so that a crash never leaves half a database."""
+    """Create a database under a temporary name and rename it, so that a crash leaves no partial database."""
     draft = file.with_name(f"{file.name}.new")
     draft.unlink(missing_ok=True)
     run_tool("create", str(draft), str(schema))
@@ -99,12 +104,12 @@ def _convert(file: Path, schema: Path, have: str) -> None:
 
 
 def numbers(version: str) -> tuple[int, ...]:
-    """'1.10.0' -> (1, 10, 0)."""
+    """Convert a version string such as '1.10.0' to a tuple such as (1, 10, 0)."""
     return tuple(int(part) for part in version.split("."))
 
 
 def run_tool(command: str, *arguments: str) -> str:
-    """The output of ovsdb-tool(1). Raises UserError with its error message."""
+    """Run ovsdb-tool(1) and return its output. Raises UserError with the tool's message on failure."""
     process = subprocess.run(
         [find_program("ovsdb-tool"), command, *arguments],
         umask=0o077,

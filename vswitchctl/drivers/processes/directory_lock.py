@@ -1,4 +1,4 @@
-"""Exclusive lock on a directory (flock), against concurrent changes by several processes."""
+"""Lock a directory with flock(2), so that only one process changes its contents at a time."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ from vswitchctl.settings import make_private
 
 @contextmanager
 def exclusive(directory: Path) -> Iterator[None]:
-    """Wait for the lock and hold it. The holder may remove the directory. The lock ends with the process.
+    """Wait for an exclusive lock on a directory, and hold the lock during the `with` block.
 
-    Creates the directory if it is missing. Raises UserError where it cannot be created.
+    The holder may delete the directory. The kernel releases the lock if the process exits. A missing
+    directory is created, and UserError is raised if that fails.
     """
     lock = _locked(directory)
     try:
@@ -25,7 +26,10 @@ def exclusive(directory: Path) -> Iterator[None]:
 
 
 def _locked(directory: Path) -> int:
-    """A locked descriptor of the current directory: retries where it was removed or replaced meanwhile."""
+    """Lock a directory and return its file descriptor.
+
+    Try again if another process has deleted or replaced the directory in the meantime.
+    """
     while True:
         make_private(directory)
         with suppress(FileNotFoundError):

@@ -1,7 +1,7 @@
-"""The embedded default: a private intent database, and a private Open vSwitch where the system runs none.
+"""Run a private intent database, and a private Open vSwitch if the system does not run Open vSwitch.
 
-Sockets and pidfiles are in run_dir, databases and logs in state_dir. Every call is idempotent, and cleans up
-after a crash: the daemons are identified by pidfile, program and command line.
+Sockets and pidfiles are stored in `run_dir`, and databases and logs in `state_dir`. Every call is idempotent
+and cleans up after a crash. Each daemon is identified by its pidfile, program name and command line.
 """
 
 from __future__ import annotations
@@ -34,17 +34,20 @@ from vswitchctl.time_scale import scaled
 __all__ = ["Embedded", "end_process", "read_pid", "system_ovs_running"]
 
 CLEANUP_SECONDS: Final = scaled(120.0)
-"""Timeout of `exit --cleanup`: ovs-vswitchd takes about 14 ms to remove a port."""
+"""`exit --cleanup` may take this many seconds. ovs-vswitchd needs about 14 ms to remove each port."""
 
 OVS_SCHEMAS: Final = (
     Path("/usr/share/openvswitch/vswitch.ovsschema"),
     Path("/usr/local/share/openvswitch/vswitch.ovsschema"),
 )
-"""Paths of Open vSwitch's schema in distributions, and after `make install`."""
+"""Distributions install Open vSwitch's schema at the first path, and `make install` uses the second."""
 
 
 def system_ovs_running(settings: Settings) -> bool:
-    """Whether the settings name an Open vSwitch of the system, rather than a private one, and it answers."""
+    """Return whether the settings point to a running Open vSwitch that vswitchctl did not start.
+
+    Only a Unix socket is tested. A server at a network address is assumed to be running.
+    """
     remote = settings.ovs_remote
     if remote == settings.private_ovs_remote:
         return False
@@ -52,7 +55,10 @@ def system_ovs_running(settings: Settings) -> bool:
 
 
 class Embedded:
-    """The private daemons of one run_dir and state_dir. Safe for concurrent use by several processes."""
+    """Starts and stops the database servers and the ovs-vswitchd that vswitchctl runs itself.
+
+    Several processes may use this class concurrently with the same `run_dir` and `state_dir`.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -76,19 +82,19 @@ class Embedded:
 
     @property
     def serves_intent(self) -> bool:
-        """Whether this host serves the intent database."""
+        """Return whether this host runs a server for the intent database."""
         return self._settings.intent_remote == self._settings.private_intent_remote or self._intent.clustered
 
     @property
     def intent_is_private(self) -> bool:
-        """Whether the intent database is this host's alone: a file, and no cluster."""
+        """Return whether this host uses its own standalone intent database, which is not in a cluster."""
         return (
             self._settings.intent_remote == self._settings.private_intent_remote
             and not self._intent.clustered
         )
 
     def servers(self) -> tuple[Servers, ...]:
-        """The servers to supervise: the intent database, and a private Open vSwitch."""
+        """Return the servers to supervise: the intent database and the private Open vSwitch, if used."""
         private = self._settings.ovs_remote == self._settings.private_ovs_remote
         return (
             *([self.intent_servers()] if self.serves_intent else []),
@@ -109,7 +115,11 @@ class Embedded:
         start: Callable[[], None],
         report: Callable[[OvsDaemon], None],
     ) -> None:
-        """Start missing daemons. Checks again under the lock: one may have been stopped to be replaced."""
+        """Start the daemons that are not running.
+
+        The daemons are checked again under the lock, because another process may have stopped a daemon only
+        to replace it.
+        """
         with exclusive(self._run):
             missing = [daemon for daemon in daemons() if daemon.pid is None]
             for daemon in missing:
@@ -118,21 +128,22 @@ class Embedded:
                 start()
 
     def _intent_daemons(self) -> tuple[OvsDaemon, ...]:
-        """The server of the file, and the gate (relay) where other hosts need it."""
+        """Return the intent database's server, and also the relay for other hosts if the cluster uses TLS."""
         try:
-            gated = self._intent.address().startswith("ssl:")
-        except (UserError, OSError, subprocess.SubprocessError):  # starting its server reports the reason
-            gated = False
-        return (self._intent.daemon, self._intent.gate) if gated else (self._intent.daemon,)
+            needs_relay = self._intent.address().startswith("ssl:")
+        # The error is reported later, when the database server is started.
+        except (UserError, OSError, subprocess.SubprocessError):
+            needs_relay = False
+        return (self._intent.daemon, self._intent.gate) if needs_relay else (self._intent.daemon,)
 
     def _ovs_daemons(self) -> tuple[OvsDaemon, ...]:
         return (self._ovsdb, self._vswitchd)
 
     def up_intent(self) -> None:
-        """Start the intent database if it does not run; create or upgrade its file first.
+        """Start the intent database if it is not running, after creating or upgrading its file.
 
-        Where `intent_remote` names another database, starts only this host's member of a cluster, if it has
-        one. Raises UserError.
+        If `intent_remote` points to another database, a server is started only if this host is a cluster
+        member. Raises UserError.
         """
         if not self.serves_intent:
             return
@@ -153,10 +164,12 @@ class Embedded:
             self._start_ovs()
 
     def down(self, purge: bool = False) -> None:
-        """Stop the daemons and remove the private datapath's devices; with `purge` databases and logs, too.
+        """Stop the daemons, and delete the devices of the private Open vSwitch's datapath.
 
-        Raises UserError where a process does not end, or a crashed switch cannot be restarted to clean up;
-        with `purge` Conflict where this host is a member of a database cluster.
+        If `purge` is true, the databases and logs are deleted too.
+
+        Raises UserError if a process does not exit, or if a crashed ovs-vswitchd cannot be restarted to clean
+        up. Raises Conflict if `purge` is true and this host is a member of a database cluster.
         """
         if purge:
             self.check_purge()
@@ -174,7 +187,7 @@ class Embedded:
         return None
 
     def check_purge(self) -> None:
-        """Raises Conflict where the database is a member of a cluster, which it has to leave first."""
+        """Raise Conflict if this host is a member of a database cluster, which it must leave first."""
         if self._intent.clustered:
             raise Conflict(
                 (
@@ -185,7 +198,10 @@ class Embedded:
             )
 
     def status(self) -> dict[str, int | None]:
-        """Process id of each daemon, None if it does not run: 'intent', 'ovsdb-server', 'ovs-vswitchd'."""
+        """Return the process ID of each daemon, or None for a daemon that is not running.
+
+        The keys are 'intent', 'ovsdb-server' and 'ovs-vswitchd'.
+        """
         return {daemon.name: daemon.pid for daemon in (self._intent.daemon, self._ovsdb, self._vswitchd)}
 
     def _start_ovs(self) -> None:
@@ -197,10 +213,13 @@ class Embedded:
         self._vswitchd.start()
 
     def _stop_vswitchd(self) -> None:
-        """Stop ovs-vswitchd with `exit --cleanup`, which removes its datapath and devices; else by a signal.
+        """Stop ovs-vswitchd with `exit --cleanup`, which deletes its datapath and devices.
 
-        The tap devices of the netdev datapath are persistent. A clean exit removes the pidfile; one without
-        its process indicates a crash: then ovs-vswitchd is started again, as only it knows these devices.
+        If that command fails, a signal stops the process.
+
+        A pidfile without a process shows that ovs-vswitchd has crashed. In that case, ovs-vswitchd is
+        restarted first, because the TAP devices of the netdev datapath are persistent and only ovs-vswitchd
+        knows them.
         """
         if self._vswitchd.pid is None and self._vswitchd.pidfile.exists() and self._ovs_file.exists():
             self._start_ovs()
@@ -210,7 +229,7 @@ class Embedded:
         self._vswitchd.stop()
 
     def _purge(self) -> None:
-        """Delete only vswitchctl's own files: state_dir may hold others."""
+        """Delete the databases and logs of vswitchctl, and leave any other files in `state_dir` alone."""
         self._intent.purge()
         (self._state / "daemon.log").unlink(missing_ok=True)
         shutil.rmtree(self._ovs_state, ignore_errors=True)
@@ -220,7 +239,7 @@ class Embedded:
 
 
 def _unixctl(socket: Path, command: str, *arguments: str) -> bool:
-    """Run a command as ovs-appctl(8) does; False where there is no answer or it is refused."""
+    """Run an ovs-appctl(8) command. Return False if the daemon does not reply or refuses the command."""
     error, client = UnixctlClient.create(str(socket))
     if error:
         return False
@@ -232,7 +251,7 @@ def _unixctl(socket: Path, command: str, *arguments: str) -> bool:
 
 
 def _remove_sockets(rundir: Path) -> None:
-    """Delete what a killed daemon leaves: its sockets, and those of bridges."""
+    """Delete the control sockets and bridge sockets that a killed daemon has left behind."""
     if rundir.is_dir():
         for path in rundir.iterdir():
             path.unlink()
@@ -246,7 +265,10 @@ def _ovs_schema() -> Path:
 
 
 def _ovs_version() -> str:
-    """'3.1.0' of 'ovs-vswitchd (Open vSwitch) 3.1.0', for the column ovs_version, which it does not set."""
+    """Return the version that `ovs-vswitchd --version` prints, such as '3.1.0'.
+
+    The caller stores the version in the column `ovs_version`, which ovs-vswitchd does not set itself.
+    """
     process = subprocess.run(
         [find_program("ovs-vswitchd"), "--version"],
         capture_output=True,

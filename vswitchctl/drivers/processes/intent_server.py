@@ -1,4 +1,4 @@
-"""The ovsdb-server of the intent database on this host: standalone, or a member of a cluster."""
+"""Run this host's ovsdb-server for the intent database, either standalone or as a cluster member."""
 
 from __future__ import annotations
 
@@ -24,24 +24,30 @@ from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled
 
 GRACE_SECONDS: Final = scaled(5.0)
-"""Extra time to wait for the server's own report of a timeout."""
+"""The client waits this many extra seconds, so that the server can report a timeout itself."""
 
 WHERE: Final = [["name", "==", DATABASE]]
 
 COMMAND_SECONDS: Final = scaled(30.0)
-"""Timeout of a command: ovsdb-server answers once per main loop, and compacting 100 MB takes some seconds."""
+"""A command to ovsdb-server may take this many seconds.
+
+The server replies only once per iteration of its main loop, and compacting 100 MB takes several seconds.
+"""
 
 
 def schema_file() -> Path:
-    """The path of this version's schema."""
+    """Return the path of the intent database schema that ships with this version of vswitchctl."""
     return Path(str(files("vswitchctl.intent") / "vswitchctl.ovsschema"))
 
 
 class IntentServer:
-    """Start and stop it only while holding `directory_lock.exclusive` of run_dir."""
+    """Controls the ovsdb-server processes that serve the intent database on this host.
+
+    Hold the directory lock on `run_dir` while starting or stopping the servers.
+    """
 
     def __init__(self, settings: Settings, seconds: float = COMMAND_SECONDS) -> None:
-        """seconds: timeout of the server's answers to commands and status queries."""
+        """Initialize the server's paths. `seconds` is the timeout for commands and status queries."""
         self._seconds = seconds
         self._run, self._state = settings.run_dir, settings.state_dir
         self._pki, self._port, self._host = settings.pki_dir, settings.intent_port, settings.host
@@ -51,7 +57,10 @@ class IntentServer:
 
     @property
     def left_file(self) -> Path:
-        """The database's file from before this host left its cluster. If it exists, no new one is created."""
+        """Return the path at which the old database file is kept after this host leaves its cluster.
+
+        While that file exists, no new empty database is created.
+        """
         return self.file.with_name(f"{self.file.name}.left-cluster")
 
     @property
@@ -60,19 +69,21 @@ class IntentServer:
 
     @property
     def clustered(self) -> bool:
-        """Whether the file is that of a cluster member."""
+        """Return whether this host's database file belongs to a cluster."""
         return is_clustered(self.file)
 
     @property
     def daemon(self) -> OvsDaemon:
-        """The server of the file, used by this host's daemon and the other members."""
+        """Return the main ovsdb-server, to which this host's daemon and other cluster members connect."""
         return self._ovsdb_server("intent")
 
     @property
     def gate(self) -> OvsDaemon:
-        """The server for hosts without a member: a relay, ovsdb(7), where RBAC limits each to its own rows.
+        """Return the OVSDB relay (ovsdb(7)) that serves the hosts that are not cluster members.
 
-        They cannot connect to the member itself: ovsdb-server has one authority for all its connections.
+        On the relay, RBAC lets each host write only its own rows. These hosts cannot connect to the main
+        server, because an ovsdb-server uses one CA for all its connections and the cluster members have a
+        separate CA.
         """
         return self._ovsdb_server("intent-gate")
 
@@ -81,7 +92,10 @@ class IntentServer:
         return OvsDaemon("ovsdb-server", self._run, self._state, name, arguments, unixctl=control)
 
     def up(self) -> None:
-        """Start missing servers; create or upgrade the database first. Raises UserError, Unreachable."""
+        """Start the servers that are not running, and create or upgrade the database as needed.
+
+        Raises UserError and Unreachable.
+        """
         if not self.clustered and self.daemon.pid is None:
             self.prepare()
         self.start()
@@ -90,9 +104,10 @@ class IntentServer:
             self.open_gate()
 
     def check_place(self, address: ServerAddress, *, first: bool = False) -> None:
-        """Raises UserError, Conflict where this host cannot have a member there, as far as can be checked.
+        """Check the ports and certificates that this host needs to run a cluster member at `address`.
 
-        first: of a cluster; then the certificate authority of its members is created, if there is none.
+        If `first` is true, this host is creating the cluster, and the cluster's CA is created if it is
+        missing. Raises UserError and Conflict.
         """
         if self.daemon.pid is None or str(address) != self.address():
             check_free(address)
@@ -105,7 +120,8 @@ class IntentServer:
     def _check_membership(self, first: bool) -> None:
         directory = self._members
         if first and not directory.ca.exists():
-            from vswitchctl.pki import authority  # the supervisor needs no cryptography, 9 MB
+            # Import the module here, so that the supervisor process does not load `cryptography` (9 MB).
+            from vswitchctl.pki import authority
 
             authority.init(directory)
             authority.place(directory.path, authority.issue(directory, self._host))
@@ -125,9 +141,12 @@ class IntentServer:
             ) from error
 
     def start(self) -> None:
-        """Start the server with the existing file; a member may still have to join. Raises UserError."""
-        secured = self.address().startswith("ssl:")
-        options = tls_arguments(self._members.path) if secured else ()
+        """Start the server with the existing database file. Raises UserError.
+
+        A new cluster member may not have joined its cluster yet when this method returns.
+        """
+        uses_tls = self.address().startswith("ssl:")
+        options = tls_arguments(self._members.path) if uses_tls else ()
         arguments = (f"--remote=punix:{self.socket}", *options, str(self.file))
         try:
             start_database(self._ovsdb_server("intent", *arguments), self.socket)
@@ -137,24 +156,24 @@ class IntentServer:
             raise
 
     def check_log(self) -> None:
-        """Raises UserError where ovsdb-server would refuse the log of this host's member."""
+        """Raise UserError if this host's Raft log is so damaged that ovsdb-server would reject it."""
         fault = log_fault(self.file)
         if fault:
-            own = self.address()
-            others = [address for address in addresses_in(self.file) if address != own]
+            local = self.address()
+            other_addresses = [address for address in addresses_in(self.file) if address != local]
             raise UserError(
                 (
                     "ovsdb-server cannot start, because this host's Raft log of the intent database is "
                     f"damaged: {fault}"
                 ),
                 (
-                    f"copy the database again from the other members: vswitchctl db join --replace {own} "
-                    f"{' '.join(others)}"
+                    f"copy the database again from the other members: vswitchctl db join --replace {local} "
+                    f"{' '.join(other_addresses)}"
                 ),
             )
 
     def check_exists(self) -> None:
-        """Raises Unreachable where this host has no database: its daemon may use that of other hosts."""
+        """Raise Unreachable if this host has no database file, for example if it uses a remote database."""
         if not self.file.exists():
             raise Unreachable(
                 (
@@ -169,34 +188,39 @@ class IntentServer:
             )
 
     def upgrade_schema(self) -> tuple[str, str]:
-        """Convert the served database to this version's schema, if it is older; both versions.
+        """Upgrade the running database if its schema is older than the schema of this release.
 
-        In a cluster the first host that is upgraded does so for all. Raises UserError, Unreachable.
+        Return the previous schema version and this release's schema version. In a cluster, the first upgraded
+        host converts the database for all members. Raises UserError and Unreachable.
         """
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:
-        """Start the relay for other hosts, if members use TLS. Needs this version's schema, for its roles.
+        """Start the OVSDB relay for other hosts, if the cluster uses TLS.
 
-        Raises UserError, Conflict where another program has the port.
+        The database must already have the current schema, which the RBAC roles require. Raises UserError, or
+        Conflict if another program uses the port.
         """
         address = self.address()
         if not address.startswith("ssl:") or self.gate.pid is not None:
             return
-        place = member_address(address)._replace(port=self._port)
-        check_free(place, may_come=True)
+        relay_address = member_address(address)._replace(port=self._port)
+        check_free(relay_address, may_come=True)
         listener = self._run / "intent-gate.db"
-        write_listener(listener, f"pssl:{place.port}:{place.host}")
+        write_listener(listener, f"pssl:{relay_address.port}:{relay_address.host}")
         relay = f"relay:{DATABASE}:{self.remote}"
         options = tls_arguments(self._pki)
         self._ovsdb_server("intent-gate", f"--remote={LISTENER}", *options, relay, str(listener)).start()
 
     def address(self) -> str:
-        """The address at which this host's member listens for the others; '' without a member."""
+        """Return the address at which this host listens for cluster members, or '' outside a cluster."""
         return run_tool("db-local-address", str(self.file)).strip() if self.clustered else ""
 
     def prepare(self) -> None:
-        """Create or upgrade the standalone file. Not for a member's. Raises UserError."""
+        """Create or upgrade the standalone database file. Raises UserError.
+
+        Do not call this method on a cluster member.
+        """
         if self.left_file.exists() and not self.file.exists():
             raise UserError(
                 "this host has left the cluster and has no database of its own",
@@ -208,21 +232,24 @@ class IntentServer:
         prepare_database(self.file, schema_file())
 
     def down(self) -> None:
-        """Stop both servers. Raises UserError where one does not end."""
+        """Stop the relay and the main server. Raises UserError if a process does not exit."""
         self.gate.stop()
         self.daemon.stop()
         for path in (self.socket, self._run / "intent-gate.db"):
             path.unlink(missing_ok=True)
 
     def purge(self) -> None:
-        """Delete the database, its kept copies, and its logs."""
+        """Delete the database file, its backup copies and the server logs."""
         for daemon in (self.daemon, self.gate):
             daemon.log.unlink(missing_ok=True)
         for path in (*self._state.glob(f"{self.file.name}*"), *self._state.glob(f".{self.file.name}*~lock~")):
             path.unlink()
 
     def command(self, name: str, *arguments: str) -> str:
-        """The output of a command of ovs-appctl(8) to ovsdb-server. Raises Unreachable, UserError."""
+        """Send an ovs-appctl(8) command to ovsdb-server, and return the output.
+
+        Raises Unreachable and UserError.
+        """
         try:
             output = call(f"{UNIX}{self.daemon.control}", name, list(arguments), self._seconds)
         except CallFailed as error:
@@ -237,16 +264,17 @@ class IntentServer:
         return str(output)
 
     def says(self, *columns: str) -> dict[str, Any]:
-        """Status columns of the database in _Server, ovsdb-server(5). Raises Unreachable."""
+        """Read status columns of the intent database from `_Server` (ovsdb-server(5)). Raises Unreachable."""
         select = {"op": "select", "table": "Database", "where": WHERE, "columns": columns}
-        (answer,) = ask(self.remote, "transact", ["_Server", select], self._seconds)
-        row: dict[str, Any] = answer["rows"][0]
+        (result,) = ask(self.remote, "transact", ["_Server", select], self._seconds)
+        row: dict[str, Any] = result["rows"][0]
         return row
 
     def wait(self, seconds: float, until: str, *rows: Mapping[str, Any]) -> bool:
-        """Wait for a status of the database in _Server (RFC 7047 section 5.2.6); False after the timeout.
+        """Wait for a status of the intent database in `_Server`. Return False after `seconds`.
 
-        Without rows, until there is no such database.
+        `until` and `rows` are the arguments of the OVSDB operation "wait" (RFC 7047 section 5.2.6). To wait
+        until the database no longer exists, pass no rows.
         """
         wait = {
             "op": "wait", "table": "Database", "where": WHERE, "columns": list(rows[0]) if rows else ["name"],
@@ -254,17 +282,19 @@ class IntentServer:
         }  # fmt: skip
         request = self.remote, "transact", ["_Server", wait], seconds + GRACE_SECONDS
         try:
-            (answer,) = ask(*request)
-        except Unreachable:  # ovsdb-server ends new connections while a database is added or removed
-            (answer,) = ask(*request)
-        return "error" not in answer
+            (result,) = ask(*request)
+        # Retry once, because ovsdb-server closes new connections while a database is added or removed.
+        except Unreachable:
+            (result,) = ask(*request)
+        return "error" not in result
 
 
 def check_free(address: ServerAddress, *, may_come: bool = False) -> None:
-    """Raises UserError, Conflict where no server can listen at `address`.
+    """Raise UserError or Conflict if a server cannot listen at `address`.
 
-    may_come: the host may get the address later, as during a boot: ovsdb-server tries again until then
-    (reconfigure_remotes in ovsdb/ovsdb-server.c, raft_run in ovsdb/raft.c).
+    If `may_come` is true, an IP address that the host does not have yet is accepted, for example during a
+    boot. ovsdb-server retries until the address appears (reconfigure_remotes in ovsdb/ovsdb-server.c,
+    raft_run in ovsdb/raft.c).
     """
     family = socket.AF_INET6 if address.address.version == 6 else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as listener:
@@ -274,8 +304,8 @@ def check_free(address: ServerAddress, *, may_come: bool = False) -> None:
         except OSError as error:
             if may_come and error.errno == errno.EADDRNOTAVAIL:
                 return
-            kind = Conflict if error.errno == errno.EADDRINUSE else UserError
-            raise kind(
+            error_class = Conflict if error.errno == errno.EADDRINUSE else UserError
+            raise error_class(
                 f"this host cannot listen at {address}: {error.strerror}",
                 "specify an IP address of this host and a free port",
             ) from error

@@ -1,4 +1,4 @@
-"""Read the file (Raft log) of a cluster member: convert it to a standalone database, check it, list data."""
+"""Read and check the Raft log of a cluster member, and convert the log to a standalone database."""
 
 from __future__ import annotations
 
@@ -13,14 +13,18 @@ from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import write_private
 
 Entry = tuple[Schema | None, Any]
-"""A log entry: a new schema or None, and a transaction, which has all rows if there is a new schema."""
+"""A Raft log entry consists of an optional new schema and a transaction.
+
+If the entry has a schema, the transaction contains all rows of the database.
+"""
 
 
 def write_standalone(file: Path, member: Path) -> None:
-    """Convert the log of `member` to the standalone database `file`, and verify that. Raises UserError.
+    """Convert the Raft log `member` to the standalone database `file`, and verify the result.
 
-    `ovsdb-tool cluster-to-standalone` before Open vSwitch 3.1.2 and 3.2 leaves out a schema from an online
-    conversion (ovsdb/ovsdb-tool.c; commit 5575539f6), and then the file is unreadable.
+    Before Open vSwitch 3.1.2 and 3.2, `ovsdb-tool cluster-to-standalone` omits the new schema of an online
+    conversion and writes an unreadable file (ovsdb/ovsdb-tool.c, commit 5575539f6). This function then writes
+    the file itself. Raises UserError.
     """
     run_tool("cluster-to-standalone", str(file), str(member))
     entries = _entries(member)
@@ -32,13 +36,13 @@ def write_standalone(file: Path, member: Path) -> None:
 
 
 def log_fault(member: Path) -> str:
-    """Why ovsdb-server would refuse this log when it starts, '' where it would not.
+    """Return the reason why ovsdb-server would reject this Raft log, or '' if the log is valid.
 
-    After its disk was full, a follower continues with entries that its log lacks, and reports that only in
-    its messages at the time (ovsdb/raft.c, raft_handle_append_entries).
+    A full disk can leave a gap in a follower's Raft log. The follower keeps running, and only logs a message
+    when the write fails (raft_handle_append_entries in ovsdb/raft.c).
     """
     fault = ""
-    for _ in range(2):  # the server may just be writing the last record
+    for _ in range(2):  # Try twice, because the server may be in the middle of writing the last record.
         try:
             run_tool("check-cluster", str(member))
         except UserError as error:
@@ -49,7 +53,7 @@ def log_fault(member: Path) -> str:
 
 
 def addresses_in(member: Path) -> tuple[str, ...]:
-    """The latest addresses of the cluster's members in the log. Raises UserError."""
+    """Return the most recent addresses of the cluster members from a Raft log. Raises UserError."""
     servers: dict[str, str] = {}
     for record in _records(member):
         servers = record.get("servers") or record.get("prev_servers") or servers
@@ -57,7 +61,10 @@ def addresses_in(member: Path) -> tuple[str, ...]:
 
 
 def topologies_in(member: Path) -> set[str]:
-    """Names of the topologies in the log, also in one with gaps, which no server reads. Raises UserError."""
+    """Return the names of the topologies that a Raft log contains. Raises UserError.
+
+    This function also reads a log with gaps, which ovsdb-server rejects.
+    """
     names: dict[str, str] = {}
     for schema, change in _entries(member):
         if schema is not None:
@@ -71,12 +78,13 @@ def topologies_in(member: Path) -> set[str]:
 
 
 def _entries(member: Path) -> list[Entry]:
-    """The last snapshot and the entries after it. Raises UserError where the file is damaged."""
+    """Return a Raft log's last snapshot and the later entries. Raises UserError if the file is damaged."""
     entries: dict[int, Entry] = {}
     for record in _records(member):
         if "prev_data" in record:
             entries = {record["prev_index"]: (*record["prev_data"],)}
-        elif "index" in record:  # a repeated index replaces all entries from there on
+        # If a log index appears again, the new entry replaces all entries from that index onward.
+        elif "index" in record:
             while entries and next(reversed(entries)) >= record["index"]:
                 entries.popitem()
             entries[record["index"]] = (*record.get("data", (None, None)),)

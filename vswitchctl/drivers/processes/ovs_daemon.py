@@ -16,17 +16,26 @@ from vswitchctl.settings import answers
 from vswitchctl.time_scale import scaled
 
 START_SECONDS: Final = scaled(180.0)
-"""Timeout of a start: a daemon detaches once it is ready; ovs-vswitchd is slow with thousands of ports."""
+"""A daemon must become ready and detach within this many seconds.
+
+ovs-vswitchd starts slowly if it has thousands of ports.
+"""
 
 NICENESS: Final = "-10"
-"""As in ovs-ctl(8): on a busy host the userspace datapath would lose packets while it waits for the CPU."""
+"""The daemons run with this nice value, as they do under ovs-ctl(8).
+
+At normal priority on a busy host, the userspace datapath would lose packets while it waits for the CPU.
+"""
 
 _INFORMATION: Final = re.compile(r"^[^|]*\|[0-9]+\|[^|]*\|(INFO|DBG)\|")
 
 
 @dataclass(frozen=True, slots=True)
 class OvsDaemon:
-    """One private daemon. `arguments` follow the common ones of Open vSwitch's daemons."""
+    """Controls one Open vSwitch daemon that vswitchctl runs itself.
+
+    `arguments` are appended to the command-line options that all Open vSwitch daemons share.
+    """
 
     program: str
     rundir: Path
@@ -49,13 +58,14 @@ class OvsDaemon:
 
     @property
     def control(self) -> Path:
-        """The unixctl socket, by default with the name that ovs-appctl(8) expects."""
+        """Return the path of the control socket, which defaults to the name that ovs-appctl(8) expects."""
         return self.unixctl or self.rundir / f"{self.program}.{self.pid}.ctl"
 
     def start(self) -> str:
-        """Start it if it does not run; returns once it is ready, with the last problem that it reported.
+        """Start the daemon if it is not running, and wait until it is ready.
 
-        Raises UserError with that problem where it does not start.
+        Return the last error that the daemon printed, if any. Raises UserError with that error if the daemon
+        does not start.
         """
         if self.pid is not None:
             return ""
@@ -96,7 +106,10 @@ class OvsDaemon:
         )
 
     def stop(self) -> None:
-        """End the process, and remove its pidfile and sockets. Raises UserError where it does not end."""
+        """Stop the process, and delete its pidfile and control socket.
+
+        Raises UserError if the process does not exit.
+        """
         pid = self.pid
         if pid is not None and not end_process(pid):
             raise UserError(
@@ -109,11 +122,11 @@ class OvsDaemon:
 
 
 def start_database(daemon: OvsDaemon, socket: Path) -> None:
-    """Start ovsdb-server if it does not run, restart it if its socket does not answer. Raises UserError."""
+    """Start ovsdb-server, or restart it if its socket does not accept connections. Raises UserError."""
     if daemon.pid is not None and not answers(socket):
-        daemon.stop()  # its socket was deleted
+        daemon.stop()  # The server is running, but its socket has been deleted.
     problem = daemon.start()
-    if not answers(socket):  # ovsdb-server continues without a socket that it cannot create
+    if not answers(socket):  # ovsdb-server keeps running even if it cannot create its socket.
         reason = problem or _last_problem(_text(daemon.log)) or "the process printed no error message"
         daemon.stop()
         raise UserError(
@@ -128,9 +141,10 @@ def _text(path: Path) -> str:
 
 
 def _last_problem(text: str) -> str:
-    """The last message that is more than information, without its time, number, module and level.
+    """Return the last warning or error in an Open vSwitch log, without the prefix of the line.
 
-    The format is that of ovs-appctl(8), vlog/set; messages on stderr may have none of these.
+    The prefix consists of the time, sequence number, module and level (vlog/set in ovs-appctl(8)). Messages
+    on stderr may have no prefix.
     """
     lines = [line.strip() for line in text.splitlines() if line.strip() and not _INFORMATION.search(line)]
     return lines[-1].split("|", 4)[-1] if lines else ""

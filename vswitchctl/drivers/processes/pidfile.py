@@ -1,4 +1,4 @@
-"""Find daemons by pidfile and end them, without mistaking another process with the same pid for one."""
+"""Find and stop daemons by their pidfiles, and ignore an unrelated process that has reused a PID."""
 
 from __future__ import annotations
 
@@ -11,18 +11,20 @@ from typing import Final
 from vswitchctl.time_scale import scaled
 
 TERM_SECONDS: Final = scaled(10.0)
-"""Time between SIGTERM and SIGKILL."""
+"""A process gets this many seconds to exit after SIGTERM, before it receives SIGKILL."""
 
 KILL_SECONDS: Final = scaled(10.0)
-"""Timeout for a process to end after SIGKILL."""
+"""A process gets this many seconds to exit after SIGKILL."""
 
 
 def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
-    """The live process that the pidfile names, or None.
+    """Return the PID in a pidfile if that process is still running `program`, or else None.
 
-    A stale pid may have been reused, so the command line must be that of `program` with this pidfile
-    ('--pidfile=PIDFILE', or --pid-file=); for a Python program its script or module ('-m PROGRAM...').
-    root: the root directory of a host in namespaces, which has the pidfile, and a /proc with the pid.
+    The PID may have been reused, so the command line is checked. It must contain `--pidfile=` or
+    `--pid-file=` with this pidfile. For a Python program, the script or module name must match instead.
+
+    For a host that is simulated in namespaces, `root` is the root directory that contains its pidfile and its
+    /proc.
     """
     try:
         pid = int((root / pidfile.relative_to("/")).read_text())
@@ -56,7 +58,7 @@ def _shows(arguments: list[str], program: str, pidfile: Path) -> bool:
 
 
 def wait_exit(pid: int, seconds: float) -> bool:
-    """Wait until the process has ended; False if it still runs after `seconds`."""
+    """Wait until the process has exited. Return False if it is still running after `seconds`."""
     try:
         handle = os.pidfd_open(pid)
     except ProcessLookupError:
@@ -70,7 +72,7 @@ def wait_exit(pid: int, seconds: float) -> bool:
 
 
 def end_process(pid: int, seconds: float = TERM_SECONDS) -> bool:
-    """Send SIGTERM, and SIGKILL after `seconds`; returns once it has ended, False if it still runs."""
+    """Stop a process with SIGTERM, and with SIGKILL after `seconds`. Return whether it has exited."""
     try:
         handle = os.pidfd_open(pid)
     except ProcessLookupError:
@@ -78,9 +80,9 @@ def end_process(pid: int, seconds: float = TERM_SECONDS) -> bool:
     try:
         poll = select.poll()
         poll.register(handle, select.POLLIN)
-        for number, patience in ((signal.SIGTERM, seconds), (signal.SIGKILL, KILL_SECONDS)):
-            signal.pidfd_send_signal(handle, number)
-            if poll.poll(patience * 1000):
+        for signal_number, timeout in ((signal.SIGTERM, seconds), (signal.SIGKILL, KILL_SECONDS)):
+            signal.pidfd_send_signal(handle, signal_number)
+            if poll.poll(timeout * 1000):
                 return True
     except ProcessLookupError:
         return True

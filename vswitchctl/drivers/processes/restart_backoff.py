@@ -1,4 +1,4 @@
-"""Calculates how long the supervisor and the dnsmasq keeper wait before they restart a process."""
+"""Calculate how long to wait before restarting a supervised server or dnsmasq."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ STEADY_SECONDS: Final = scaled(60.0)
 """A process that ran at least this long is restarted without a delay."""
 
 MAX_BACKOFF: Final = 30.0
-"""The maximum number of seconds between two attempts."""
+"""The delay between two restart attempts is at most this many seconds."""
 
 
 def backoff(attempts: int) -> float:

@@ -1,4 +1,4 @@
-"""Log file of the last restarts of servers, written by the supervisor and read by the daemon and `doctor`."""
+"""Record recent server restarts in a file that the supervisor writes and the daemon and `doctor` read."""
 
 from __future__ import annotations
 
@@ -15,20 +15,23 @@ from vswitchctl.pki.private_file import write_private
 LOG = logging.getLogger(__name__)
 
 KEPT: Final = 100
-"""Maximum number of restarts in the file; the oldest are dropped."""
+"""The file holds at most this many restarts. The oldest entries are dropped."""
 
 
 class RestartLog:
-    """Written by one process at a time. Thread-safe."""
+    """Reads and writes the restart log.
+
+    The class is thread-safe, but only one process may write at a time.
+    """
 
     def __init__(self, run_dir: Path) -> None:
         self.file = run_dir / "restarts.json"
         self._lock = threading.Lock()
 
     def add(self, process: str, log: Path | str, failure: str = "") -> None:
-        """Record a restart. log: where the process says more.
+        """Record the restart of a process. `log` is the location of that process's own log.
 
-        A write error is only logged, so that it does not prevent a server's start.
+        A write error is only logged, so that it does not prevent a server from starting.
         """
         with self._lock:
             restarts = self.read()[-KEPT + 1 :]
@@ -40,7 +43,10 @@ class RestartLog:
                 LOG.warning("cannot write the restart log %s: %s", self.file, error)
 
     def read(self) -> tuple[Restart, ...]:
-        """The restarts, oldest first; none if the file is unreadable, or of another version."""
+        """Return the recorded restarts, oldest first.
+
+        The result is empty if the file is unreadable or has the format of another version.
+        """
         try:
             return tuple(Restart(*fields) for fields in json.loads(self.file.read_bytes()))
         except (OSError, TypeError, ValueError):

@@ -1,6 +1,6 @@
-"""Convert the intent database to a newer schema while a server has it open, alone or in a cluster.
+"""Convert a running intent database, standalone or clustered, to a newer schema.
 
-A new MINOR version only adds tables and columns, so daemons of older versions go on with it.
+A new minor version only adds tables and columns, so older daemons keep working after the conversion.
 """
 
 from __future__ import annotations
@@ -15,31 +15,37 @@ from vswitchctl.errors import UserError
 
 
 def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str]:
-    """Convert the database served at `remote` to the schema, if that is newer; both versions.
+    """Convert the database at `remote` to the schema in `schema_file`, if that schema is newer.
 
-    A copy of the former content is kept beside `file`. Raises UserError where this version cannot read the
-    database, Unreachable, also where a cluster has no majority.
+    Return the database's previous schema version and the version in `schema_file`. Before a conversion, a
+    backup is written next to `file`.
+
+    Raises UserError if the database is too new for this release. Raises Unreachable if the server does not
+    reply or the cluster has no majority.
     """
     schema = json.loads(schema_file.read_text(encoding="utf-8"))
-    wanted, served = str(schema["version"]), read_schema(remote, DATABASE)
-    have = str(served.get("version", "0.0.0"))
-    if numbers(have)[0] > numbers(wanted)[0]:
+    wanted, served_schema = str(schema["version"]), read_schema(remote, DATABASE)
+    current = str(served_schema.get("version", "0.0.0"))
+    if numbers(current)[0] > numbers(wanted)[0]:
         raise UserError(
             (
                 "the database was converted by a newer version of vswitchctl (the database has schema "
-                f"{have}, and this version supports schema {wanted})"
+                f"{current}, and this version supports schema {wanted})"
             ),
             "install the newer version of vswitchctl on this host",
         )
-    if numbers(have) < numbers(wanted):
-        kept = file.with_name(f"{file.name}.before-{have}")
+    if numbers(current) < numbers(wanted):
+        backup = file.with_name(f"{file.name}.before-{current}")
         write_file(
-            kept, served, read_rows(remote, served), f"backup from before the upgrade to schema {wanted}"
+            backup,
+            served_schema,
+            read_rows(remote, served_schema),
+            f"backup from before the upgrade to schema {wanted}",
         )
         try:
             ask(remote, "convert", [DATABASE, schema])
-        except UserError:  # another host may have converted it meanwhile
+        except UserError:  # Another host may have converted the database in the meantime.
             if read_schema(remote, DATABASE).get("version") != wanted:
                 raise
         grant_roles(remote)
-    return have, wanted
+    return current, wanted

@@ -1,7 +1,7 @@
-"""Restart servers whenever one of them ends, with back-off for repeated failures.
+"""Restart servers when they exit, with an increasing delay after repeated failures.
 
-Open vSwitch's own --monitor is not enough: it does not restart a process that was killed, as by the kernel
-when memory runs out (ovs-vswitchd(8), --monitor).
+The option --monitor of Open vSwitch is not enough. It does not restart a process that was killed, for example
+by the kernel's out-of-memory killer (ovs-vswitchd(8)).
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ LOG = logging.getLogger(__name__)
 
 
 class Servers(NamedTuple):
-    """A group of servers that depend on each other.
+    """Describes a group of servers that depend on each other.
 
-    daemons: those that have to run. start: starts missing ones, after calling its argument with each; raises
-    VswitchctlError, OSError, subprocess.SubprocessError.
+    `daemons` returns the servers that must be running. `start` passes each stopped server to a callback, and
+    then starts the stopped servers. `start` may raise VswitchctlError, OSError or subprocess.SubprocessError.
     """
 
     name: str
@@ -37,7 +37,7 @@ class Servers(NamedTuple):
 
 
 class Supervisor:
-    """A thread that supervises `servers` from `start` to `close`."""
+    """Runs a thread that watches a group of servers and restarts any server that exits."""
 
     def __init__(self, servers: Servers, log: RestartLog) -> None:
         self._servers = servers
@@ -49,16 +49,16 @@ class Supervisor:
         self._thread.start()
 
     def close(self) -> None:
-        """End the thread; returns once no server is being started."""
+        """Stop the supervisor's thread, and wait for any restart that is in progress."""
         os.close(self._close)
         if self._thread.is_alive():
             self._thread.join()
         os.close(self._closed)
 
     def _run(self) -> None:
-        attempts, since = 0, -STEADY_SECONDS
+        attempts, last_start = 0, -STEADY_SECONDS
         while not self._wait_end():
-            if time.monotonic() - since >= STEADY_SECONDS:
+            if time.monotonic() - last_start >= STEADY_SECONDS:
                 attempts = 0
             failure, failed = "", frozenset[str]()
             while True:
@@ -68,12 +68,13 @@ class Supervisor:
                 failure, failed = self._start(failure, failed)
                 if not failure:
                     break
-            since = time.monotonic()
+            last_start = time.monotonic()
 
     def _start(self, known: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
-        """Start ended servers; (reason of a failure or '', names of the servers that are down).
+        """Start the stopped servers, and return an error message and the names of the failed servers.
 
-        known, failed: the result of the last attempt, which is not reported again.
+        Both values are empty on success. `known` and `failed` are the values from the previous attempt, so
+        that the same failure is not reported twice.
         """
         try:
             self._servers.start(lambda daemon: None if known else self._restarted(daemon))
@@ -82,10 +83,10 @@ class Supervisor:
             if failure == known:
                 return known, failed
             LOG.error("%s: %s", self._servers.name, failure)
-            away = [daemon for daemon in self._servers.daemons() if daemon.pid is None]
-            for daemon in away:
+            stopped = [daemon for daemon in self._servers.daemons() if daemon.pid is None]
+            for daemon in stopped:
                 self._log.add(daemon.name, daemon.log, failure)
-            return failure, failed | {daemon.name for daemon in away}
+            return failure, failed | {daemon.name for daemon in stopped}
         for daemon in self._servers.daemons():
             if daemon.name in failed:
                 self._restarted(daemon)
@@ -96,19 +97,22 @@ class Supervisor:
         self._log.add(daemon.name, daemon.log)
 
     def _wait_end(self) -> bool:
-        """Wait until one of the servers has ended; True if `close` was called before."""
+        """Wait until a server exits. Return True if the supervisor was closed first."""
         with ExitStack() as stack:
             watched = []
             for daemon in self._servers.daemons():
                 try:
                     watched.append(os.pidfd_open(daemon.pid or 0))
-                except OSError:  # it has ended already, or never ran
+                except OSError:  # The server has already exited, or was never started.
                     return self._wait((), 0)
                 stack.callback(os.close, watched[-1])
             return self._wait(watched, None)
 
     def _wait(self, processes: Iterable[int], seconds: float | None) -> bool:
-        """Wait for a process to end, `close`, or the end of the time; True if `close` was called."""
+        """Wait until a process exits, `seconds` have passed or the supervisor is closed.
+
+        Return True if the supervisor was closed.
+        """
         poll = select.poll()
         for descriptor in (self._closed, *processes):
             poll.register(descriptor, select.POLLIN)

@@ -1,6 +1,7 @@
-"""Supervisor process, which restarts the servers of `vswitchctl up`, whether the daemon runs or not.
+"""Run the supervisor process, which restarts the servers that `vswitchctl up` has started.
 
-Since it is a separate process, servers are not children of the daemon, and do not end with it.
+The supervisor is independent of the vswitchctl daemon. The servers are therefore not children of the daemon,
+and keep running when the daemon exits.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def supervisor_pid(settings: Settings) -> int | None:
 
 
 def unsupervised(settings: Settings) -> bool:
-    """Whether the supervisor has died: there is a pidfile without its process."""
+    """Return whether the supervisor has died and left its pidfile behind."""
     return (settings.run_dir / "supervisor.pid").exists() and supervisor_pid(settings) is None
 
 
@@ -40,7 +41,8 @@ def start_supervisor(settings: Settings) -> None:
     with (settings.state_dir / "daemon.log").open("ab") as output:
         os.fchmod(output.fileno(), 0o600)
         process = subprocess.Popen(
-            [sys.executable, "-Pm", PROGRAM],  # not from the current directory
+            # The option -P stops Python from importing modules from the current directory.
+            [sys.executable, "-Pm", PROGRAM],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
@@ -53,7 +55,7 @@ def start_supervisor(settings: Settings) -> None:
 
 
 def stop_supervisor(settings: Settings) -> None:
-    """Stop the supervisor; returns once it starts no more servers."""
+    """Stop the supervisor, and wait until it can no longer restart any server."""
     pid = supervisor_pid(settings)
     if pid is not None:
         end_process(pid, START_SECONDS)
@@ -61,17 +63,18 @@ def stop_supervisor(settings: Settings) -> None:
 
 
 def main() -> None:
-    """Supervise until SIGTERM."""
+    """Supervise the servers until this process receives SIGTERM."""
     settings = Settings()
     logs.set_up(settings.log_level, settings.log_format)
-    ended, end = os.pipe()
-    signal.signal(signal.SIGTERM, lambda *_: os.write(end, b"."))
+    stop_read, stop_write = os.pipe()
+    signal.signal(signal.SIGTERM, lambda *_: os.write(stop_write, b"."))
     log = RestartLog(settings.run_dir)
     with ExitStack() as stack:
         for servers in Embedded(settings).servers():
             stack.enter_context(closing(Supervisor(servers, log))).start()
-        os.read(ended, 1)
-    gc.freeze()  # what there is needs no search for garbage now, and a restart waits for the end
+        os.read(stop_read, 1)
+    # Skip the garbage collection at exit, because a restart has to wait until this process has exited.
+    gc.freeze()
 
 
 if __name__ == "__main__":

@@ -1,14 +1,15 @@
-"""Open vSwitch's own routes to remote tunnel endpoints (VTEPs), which a userspace datapath uses.
+"""Manage the routes in ovs-vswitchd that the userspace datapath uses to reach remote tunnel endpoints.
 
-ovs-vswitchd keeps them only in memory, so a restart loses them. It also copies the kernel's routes, but those
-lead out of the underlay device, for the kernel's own traffic, and not out of a bridge.
+ovs-vswitchd keeps these routes only in memory, so a restart loses them. ovs-vswitchd also copies the kernel's
+routes. Those copies cannot serve the tunnels, because they point to the underlay device and not to a bridge.
 
-Whenever any device of the host changes, ovs-vswitchd deletes its copies and makes them again
-(route_table_reset, lib/route-table.c). A device stops being a tunnel endpoint with any deleted route, and is
-one again with the next added route (rt_entry_delete__, ovs_router_insert__, lib/ovs-router.c). A datapath
-flow that is revalidated in between drops incoming tunnel packets until the next revalidation. So a bridge
-must have no route in the kernel, not even the local route of its address, and the last command for it must
-add a route.
+Whenever any device of the host changes, ovs-vswitchd deletes and recreates its copies (route_table_reset in
+lib/route-table.c). Deleting any route of a device stops that device from terminating tunnels until the next
+route is added (rt_entry_delete__ and ovs_router_insert__ in lib/ovs-router.c). A datapath flow that is
+revalidated during this gap drops incoming tunnel packets until the next revalidation.
+
+An underlay bridge must therefore have no route in the kernel, not even the local route of its address. For
+the same reason, the last route command for a bridge must add a route.
 """
 
 from __future__ import annotations
@@ -23,25 +24,29 @@ from vswitchctl.model.state.changes import Change, Failure
 from vswitchctl.model.state.resources import RouteSpec
 
 TRIES = 3
-"""Maximum attempts: ovs-vswitchd refuses a route out of a bridge until its main loop has seen its address."""
+"""A route command is attempted at most this many times.
+
+ovs-vswitchd refuses a route through a bridge until its main loop has noticed the bridge's address.
+"""
 
 _ROUTE = re.compile(r"User: (\S+) (?:MARK \d+ )?dev (\S+)(?: GW (\S+))? SRC ")
-"""A line of ovs/route/show for a route that was added by a command: lib/ovs-router.c."""
+"""This pattern matches a user-added route in the output of ovs/route/show (lib/ovs-router.c)."""
 
 _LOCAL_ROUTE = re.compile(r"Cached: (?!fe80:)(\S+) dev (\S+)() SRC \S+ local")
-"""The same for the copy of a local route, except that of a link-local address."""
+"""This pattern matches a local route that ovs-vswitchd copied from the kernel, unless it is link-local."""
 
 
 class TunnelRoutes:
-    """Routes by the bridge that they lead out of. Thread-safe."""
+    """Reads and changes the tunnel routes of each bridge in ovs-vswitchd. The class is thread-safe."""
 
     def __init__(self, appctl: Unixctl) -> None:
         self._appctl = appctl
 
     def read(self) -> Mapping[str, frozenset[RouteSpec]]:
-        """Device -> its routes; none if ovs-vswitchd does not answer, since then it has no tunnels either.
+        """Return the routes in ovs-vswitchd, grouped by output device.
 
-        Local routes are among them, so that a bridge with one differs from the desired state.
+        The result is empty if ovs-vswitchd does not reply, because no tunnels exist in that case either.
+        Local routes are included, so that an unwanted local route on a bridge is detected as drift.
         """
         try:
             lines = self._appctl("ovs/route/show").splitlines()
@@ -54,11 +59,11 @@ class TunnelRoutes:
         return {bridge: frozenset(routes) for bridge, routes in by_device.items()}
 
     def apply(self, changes: Sequence[Change]) -> list[Failure]:
-        """Add and delete the routes of each underlay, as desired."""
+        """Add and delete routes until each underlay bridge has its desired routes. Return the failures."""
         return [Failure(change, reason) for change in changes if (reason := self._apply(change))]
 
     def _apply(self, change: Change) -> str:
-        """Apply one change; the reason of a failure, or ''."""
+        """Apply the route changes of one bridge. Return an error message, or '' on success."""
         wanted, observed_routes = (
             frozenset[RouteSpec]() if spec is None else spec.routes
             for spec in (change.desired, change.observed)
@@ -71,20 +76,21 @@ class TunnelRoutes:
         ]
         if not adding:
             return self._run(deleting)
-        # After an answer, the main loop reads the kernel's changes before it accepts another connection
-        # (vswitchd/ovs-vswitchd.c). So the copy of a deleted local route is gone before a route is added.
+        # Always send a command on a separate connection before adding routes. After replying, ovs-vswitchd
+        # reads the kernel's route changes before it accepts the next connection (vswitchd/ovs-vswitchd.c).
+        # Its copy of a deleted local route is therefore gone before the new route is added.
         return self._run(deleting or [("version",)]) or self._run(adding)
 
     def _run(self, commands: Sequence[Sequence[str]]) -> str:
-        """Run commands on one connection, and again those that fail; the reason of a failure, or ''."""
+        """Run the commands and retry any that fail. Return an error message, or '' on success."""
         reason = ""
         for _ in range(TRIES):
             try:
-                answers = self._appctl.many(commands) if commands else []
+                replies = self._appctl.many(commands) if commands else []
             except Unreachable as error:
                 return str(error)
             refused = [
-                (command, answer) for command, answer in zip(commands, answers, strict=True) if _wrong(answer)
+                (command, reply) for command, reply in zip(commands, replies, strict=True) if _wrong(reply)
             ]
             if not refused:
                 return ""
@@ -94,5 +100,5 @@ class TunnelRoutes:
 
 
 def _wrong(answer: str | UserError) -> bool:
-    """Whether a command failed; deleting a missing route does not count."""
+    """Return whether a route command failed. Deleting a missing route is not a failure."""
     return isinstance(answer, UserError) and not str(answer).endswith("Not found")

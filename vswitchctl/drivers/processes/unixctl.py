@@ -1,4 +1,4 @@
-"""Run commands of ovs-appctl(8) on ovs-vswitchd's control socket (unixctl), by ovs' own library."""
+"""Run ovs-appctl(8) commands on the control socket (unixctl) of ovs-vswitchd, using the library `ovs`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,26 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.time_scale import scaled
 
 ANSWER_SECONDS = scaled(30.0)
-"""Timeout of an answer: ovs-vswitchd answers once per main loop, and a trace takes some milliseconds."""
+"""ovs-vswitchd must reply within this many seconds.
+
+ovs-vswitchd replies only once per iteration of its main loop, and each trace takes several milliseconds.
+"""
 
 PIECE_BYTES = 1 << 16
-"""Read at a time. For more, Python asks the kernel for memory anew each time, which takes longer."""
+"""One read returns at most this many bytes.
+
+Larger reads are slower, because Python then requests new memory from the kernel for each read.
+"""
 
 _BEGINNING, _END = b'{"id":0,"result":"', b'","error":null}'
-"""Of a successful answer: unixctl_command_reply__ in lib/unixctl.c."""
+"""A successful reply begins and ends with these bytes (unixctl_command_reply__ in lib/unixctl.c)."""
 
 
 class Unixctl:
-    """Client with a new connection for each call, since ovs-vswitchd may have been restarted. Thread-safe."""
+    """Sends commands to the control socket of ovs-vswitchd. The class is thread-safe.
+
+    Each call opens a new connection, because ovs-vswitchd may have been restarted.
+    """
 
     def __init__(self, rundir: Path | Callable[[], Path], timeout: float = ANSWER_SECONDS) -> None:
         self._where = rundir
@@ -35,61 +44,66 @@ class Unixctl:
         return self._where if isinstance(self._where, Path) else self._where()
 
     def __call__(self, command: str, *arguments: str) -> str:
-        """The output of a command. Raises UserError where it is refused, Unreachable without an answer."""
-        (answer,) = self.many([(command, *arguments)])
-        if isinstance(answer, UserError):
-            raise answer
-        return answer
+        """Run a command and return its output.
+
+        Raises UserError if ovs-vswitchd refuses the command, and Unreachable if it does not reply.
+        """
+        (reply,) = self.many([(command, *arguments)])
+        if isinstance(reply, UserError):
+            raise reply
+        return reply
 
     def lines(self, command: str, *arguments: str) -> list[str]:
-        """The output of a command that may have ten thousand lines. Raises as a call does.
+        """Run a command whose output may have ten thousand lines, and return the lines.
 
-        The JSON parser would copy each into a text that is to be taken apart again: half of the time for it.
+        This method splits the raw reply directly. Decoding the JSON string first would take twice as long.
+        Raises UserError and Unreachable.
         """
         request = json.dumps({"id": 0, "method": command, "params": arguments}).encode()
-        answer = bytearray()
+        reply = bytearray()
         try:
             with socket.socket(socket.AF_UNIX) as stream:
                 stream.settimeout(self._timeout)
                 stream.connect(str(self._socket()))
                 stream.sendall(request)
-                while not answer.endswith(_END) and (piece := stream.recv(PIECE_BYTES)):
-                    answer += piece
-                    if answer.endswith(b"}") and not answer.startswith(_BEGINNING):
+                while not reply.endswith(_END) and (chunk := stream.recv(PIECE_BYTES)):
+                    reply += chunk
+                    if reply.endswith(b"}") and not reply.startswith(_BEGINNING):
                         break
         except OSError as error:
             raise self._unreachable(
                 f"ovs-vswitchd (run directory {self._rundir}) does not answer: {error}"
             ) from error
-        if answer.startswith(_BEGINNING) and answer.endswith(_END):
-            text = str(memoryview(answer)[len(_BEGINNING) : -len(_END)], "utf-8")
-            found = text.split(r"\n")
-            if not any(map(contains, found, repeat("\\"))):  # nothing but ends of lines is escaped
-                return found[:-1] if found[-1] == "" else found
+        if reply.startswith(_BEGINNING) and reply.endswith(_END):
+            text = str(memoryview(reply)[len(_BEGINNING) : -len(_END)], "utf-8")
+            lines = text.split(r"\n")
+            # The lines need no JSON decoding if newlines were the only escaped characters.
+            if not any(map(contains, lines, repeat("\\"))):
+                return lines[:-1] if lines[-1] == "" else lines
         return self(command, *arguments).splitlines()
 
     def many(self, commands: Sequence[Sequence[str]]) -> list[str | UserError]:
-        """The output of each command, or the error if it is refused; pipelined on one connection.
+        """Run several commands on one connection, and return the output or the error of each command.
 
-        Raises Unreachable without an answer.
+        The commands are pipelined. Raises Unreachable if ovs-vswitchd does not reply.
         """
         remote = f"unix:{self._socket()}"
         requests = [(command, list(arguments)) for command, *arguments in commands]
         try:
-            answers = calls(remote, requests, self._timeout)
+            replies = calls(remote, requests, self._timeout)
         except CallFailed as error:
             raise self._unreachable(
                 f"cannot reach ovs-vswitchd (run directory {self._rundir}): {error}"
             ) from error
         return [
-            UserError(f"ovs-vswitchd refused the command {command}: {answer}")
-            if isinstance(answer, CallRefused)
-            else str(answer)
-            for (command, _), answer in zip(requests, answers, strict=True)
+            UserError(f"ovs-vswitchd refused the command {command}: {reply}")
+            if isinstance(reply, CallRefused)
+            else str(reply)
+            for (command, _), reply in zip(requests, replies, strict=True)
         ]
 
     def _socket(self) -> Path:
-        """Raises Unreachable."""
+        """Return the path of ovs-vswitchd's control socket. Raises Unreachable without a valid pidfile."""
         rundir = self._rundir
         try:
             pid = int((rundir / "ovs-vswitchd.pid").read_text())
