@@ -1,1 +1,1 @@
-"""Conntrack entries of both datapaths (kernel and userspace): read, transfer, delete, limit."""
+"""Read, transfer, delete and limit conntrack entries on the kernel and userspace datapaths."""

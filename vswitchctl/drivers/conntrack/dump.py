@@ -9,19 +9,24 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.pipeline.conntrack_text import parse_connections
 
 FEW_ZONES = 8
-"""Maximum number of zones that are dumped one by one: a userspace datapath walks its whole table for each."""
+"""Up to this many conntrack zones are dumped separately.
+
+For more zones, the whole table is dumped once, because the userspace datapath scans its whole table for every
+dump.
+"""
 
 
 def connections_in(
     zones: Collection[int], kind: str, appctl: Callable[..., str], protocol: str = ""
 ) -> Iterator[Connection]:
-    """The entries of a datapath type in these zones, and perhaps in others. protocol: '' for all.
+    """Yield the conntrack entries of the given zones, possibly with entries of other zones.
 
-    Raises Unreachable, UserError.
+    `kind` is the datapath type. An empty `protocol` selects all protocols. Raises Unreachable or UserError if
+    the dump fails.
     """
     selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= FEW_ZONES else [[]]
-    for words in selectors:
-        text = appctl("dpctl/dump-conntrack", "-s", f"{kind}@ovs-{kind}", *words)
+    for selector in selectors:
+        text = appctl("dpctl/dump-conntrack", "-s", f"{kind}@ovs-{kind}", *selector)
         try:
             yield from parse_connections(text, protocol)
         except ValueError as error:

@@ -1,4 +1,7 @@
-"""The smallest IPv4 fragment that the userspace datapath reassembles: ipf-set-min-frag in ovs-vswitchd(8)."""
+"""Configure the minimum size of the IPv4 fragments that the userspace datapath reassembles.
+
+See ipf-set-min-frag in ovs-vswitchd(8).
+"""
 
 from __future__ import annotations
 
@@ -6,16 +9,19 @@ import re
 from collections.abc import Callable
 
 DEFAULT, LOWEST = 1200, 400
-"""Octets of a fragment that is not the last, with its IP header. Smaller ones are invalid to conntrack."""
+"""The default and the lowest setting for the minimum fragment size, in bytes with the IP header.
+
+Conntrack treats a smaller fragment as invalid, unless it is the last fragment of its packet.
+"""
 
 _DATAPATH = "netdev@ovs-netdev"
 
 
 def allow_small_fragments(appctl: Callable[..., str]) -> None:
-    """Lower the minimum from Open vSwitch's default; another value is an operator's, and stays.
+    """Lower the minimum IPv4 fragment size, unless an operator has changed it from the default.
 
-    Raises Unreachable, and UserError where there is no such datapath.
+    Raises Unreachable if ovs-vswitchd does not reply, and UserError if there is no userspace datapath.
     """
-    found = re.search(r"min v4 frag size: (\d+)", appctl("dpctl/ipf-get-status", _DATAPATH))
-    if found is not None and int(found[1]) == DEFAULT:
+    size_match = re.search(r"min v4 frag size: (\d+)", appctl("dpctl/ipf-get-status", _DATAPATH))
+    if size_match is not None and int(size_match[1]) == DEFAULT:
         appctl("dpctl/ipf-set-min-frag", _DATAPATH, "v4", str(LOWEST))

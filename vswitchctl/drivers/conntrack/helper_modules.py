@@ -18,7 +18,10 @@ MODPROBE_TIMEOUT = scaled(10)
 
 @cache
 def missing_helper_modules(root: Path = Path("/")) -> frozenset[str]:
-    """Return the helpers' modules that are neither loaded nor loadable. `root` contains /proc and /sys."""
+    """Return the kernel modules of NAT helpers that are neither loaded nor loadable.
+
+    `root` is the directory that contains /proc and /sys.
+    """
     return frozenset(
         module
         for helper in HELPERS
@@ -28,14 +31,15 @@ def missing_helper_modules(root: Path = Path("/")) -> frozenset[str]:
 
 
 def _is_loadable(module: str, root: Path) -> bool:
-    """Ask the kernel's own module loader what it would do, without loading the module (modprobe(8))."""
+    """Check with a dry run of modprobe(8) whether the kernel could load the module."""
     sysctls = root / "proc/sys/kernel"
     try:
         is_locked = (sysctls / "modules_disabled").read_text().strip() == "1"
         command = [(sysctls / "modprobe").read_text().strip(), "--use-blacklist", "--show-depends", module]
         plan = subprocess.run(command, capture_output=True, text=True, timeout=MODPROBE_TIMEOUT, check=True)
     except (OSError, subprocess.SubprocessError):
-        return False  # The doctor reports the module as missing.
-    # A blacklisted module has no steps. An 'install' step, such as /bin/false, replaces the module.
+        return False  # `vswitchctl doctor` reports the module as missing.
+    # modprobe prints nothing for a blacklisted module. An 'install' line means that modprobe would run a
+    # command, such as /bin/false, instead of loading the module.
     steps = plan.stdout.splitlines()
     return bool(steps) and steps[-1].startswith("builtin" if is_locked else ("builtin", "insmod"))

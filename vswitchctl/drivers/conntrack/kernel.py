@@ -1,7 +1,8 @@
-"""Create conntrack entries in the kernel by ctnetlink: linux/netfilter/nfnetlink_conntrack.h.
+"""Create conntrack entries in the kernel with ctnetlink (linux/netfilter/nfnetlink_conntrack.h).
 
-Numbers come from pyroute2, packing is done here: pyroute2 takes 300 us for one connection, and ten thousand
-may be transferred with a port. Requests are pipelined: all are sent before the first answer is read.
+This module uses the constants of pyroute2, but encodes the messages itself. pyroute2 needs 300 us to encode
+one connection, and a migrating port may have ten thousand connections. All requests are sent before the first
+reply is read.
 """
 
 from __future__ import annotations
@@ -41,19 +42,26 @@ CTA, TUPLE, IP, PROTO, INFO, TCP, NAT, PORTS = (
 )
 
 SECONDS = {"tcp": 432000, "udp": UDP_TIMEOUT, "icmp": 30, "icmpv6": 30}
-"""The timeouts of idle entries. Except for UDP, they are the kernel's defaults (nf_conntrack-sysctl)."""
+"""The idle timeout of a conntrack entry in seconds, for each protocol.
+
+Except for UDP, the values are the kernel's defaults (nf_conntrack-sysctl).
+"""
 
 WINDOW_UNKNOWN = ct.IP_CT_TCP_FLAG_BE_LIBERAL | ct.IP_CT_TCP_FLAG_SACK_PERM
-"""Flags of both sides of a TCP connection without an observed handshake: sequence numbers are not checked
-against windows of unknown scale. The kernel does the same where it picks up a connection (tcp_new in
-net/netfilter/nf_conntrack_proto_tcp.c); else packets beyond an unscaled window are invalid."""
+"""These flags turn off TCP window checks for a connection whose handshake the kernel did not see.
+
+The window scale of such a connection is unknown. Without the flags, packets beyond the unscaled window would
+be invalid. The kernel sets the same flags for both directions when it picks up a connection in mid-stream
+(tcp_new in net/netfilter/nf_conntrack_proto_tcp.c).
+"""
 
 
 def put(connections: Iterable[Connection], zone: int) -> Counter[str]:
-    """Create entries in the calling thread's network namespace; reason -> number of those that failed.
+    """Create conntrack entries in the calling thread's network namespace.
 
-    An existing entry gets the mark, the labels and a new timeout. Raises ApplyError where the kernel does not
-    answer, OSError where it has no conntrack.
+    Return the number of failed entries for each failure reason. If an entry already exists, its mark, labels
+    and timeout are updated. Raises ApplyError if the kernel does not reply, and OSError if the kernel has no
+    conntrack.
     """
     shapes, untransferable = by_shape(connections)
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
@@ -80,7 +88,10 @@ def _send(
 
 
 def _requests(shape: Shape, members: Sequence[Connection], zone: int, create: bool) -> list[bytes]:
-    """Return the requests. Without `create`, they only update entries, and keep their translation."""
+    """Encode one ctnetlink request for each connection in `members`.
+
+    If `create` is false, the requests only update existing entries and leave their NAT settings unchanged.
+    """
     translated_ends = shape.nat if create else ()
     columns: Columns = {
         "mark": [connection.mark for connection in members],
@@ -102,7 +113,7 @@ def _requests(shape: Shape, members: Sequence[Connection], zone: int, create: bo
     if shape.labelled:
         body += _attribute(CTA["CTA_LABELS"], *slot(16, "labels"))
     if shape.protocol == "tcp":
-        flags = bytes([WINDOW_UNKNOWN, WINDOW_UNKNOWN])  # struct nf_ct_tcp_flags: values and mask
+        flags = bytes([WINDOW_UNKNOWN, WINDOW_UNKNOWN])  # struct nf_ct_tcp_flags has a value and a mask.
         tcp = [
             *_attribute(TCP["CTA_PROTOINFO_TCP_STATE"], bytes([ct.TCP_CONNTRACK_ESTABLISHED])),
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_ORIGINAL"], flags),
@@ -119,14 +130,15 @@ def _requests(shape: Shape, members: Sequence[Connection], zone: int, create: bo
 
 
 def _translation(shape: Shape, rewritten: str) -> list[Part]:
-    """One address and port, which the reply direction has: the kernel rewrites that of the entry by it.
+    """Encode the NAT attributes that give an entry its translated address and port.
 
-    Its lowest and highest value are the same (nf_nat_setup_info in net/netfilter/nf_nat_core.c).
+    The values come from the connection's reply tuple. The kernel expects ranges, so each value is both the
+    minimum and the maximum (nf_nat_setup_info in net/netfilter/nf_nat_core.c).
     """
-    end, port = ("destination", "high") if rewritten == "src" else ("source", "low")
+    side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
     port = "low" if shape.protocol in ECHO else port
-    octets, version = (4, "V4") if shape.version == 4 else (16, "V6")
-    address, number = slot(octets, f"back_{end}"), slot(2, f"back_{port}")
+    address_bytes, version = (4, "V4") if shape.version == 4 else (16, "V6")
+    address, number = slot(address_bytes, f"back_{side}"), slot(2, f"back_{port}")
     return [
         *_attribute(NAT[f"CTA_NAT_{version}_MINIP"], *address),
         *_attribute(NAT[f"CTA_NAT_{version}_MAXIP"], *address),
@@ -139,9 +151,12 @@ def _translation(shape: Shape, rewritten: str) -> list[Part]:
 
 
 def _tuple(shape: Shape, *, reply: bool) -> list[Part]:
-    """One direction of the entry, before NAT: a reply has the same ends, turned around."""
-    octets, family = (4, "CTA_IP_V4") if shape.version == 4 else (16, "CTA_IP_V6")
-    source, destination = slot(octets, "there_source"), slot(octets, "there_destination")
+    """Encode the original tuple or the reply tuple of a conntrack entry, as it is before NAT.
+
+    The reply tuple is the original tuple with source and destination swapped.
+    """
+    address_bytes, family = (4, "CTA_IP_V4") if shape.version == 4 else (16, "CTA_IP_V6")
+    source, destination = slot(address_bytes, "there_source"), slot(address_bytes, "there_destination")
     low, high = slot(2, "there_low"), slot(2, "there_high")
     if reply:
         source, destination = destination, source
@@ -168,7 +183,10 @@ def _tuple(shape: Shape, *, reply: bool) -> list[Part]:
 
 
 def _attribute(kind: int, *payload: Part) -> list[Part]:
-    """One attribute, padded to four bytes. Its header is in host byte order, numbers are in network order."""
+    """Encode a netlink attribute, padded to a multiple of four bytes.
+
+    The header is in host byte order, whereas numbers in the payload are in network byte order.
+    """
     length = size(payload)
     return [ATTRIBUTE.pack(4 + length, kind), *payload, bytes(-length % 4)]
 

@@ -1,4 +1,8 @@
-"""Group connections by message shape and turn them into columns, which `struct` packs in bulk. Pure."""
+"""Prepare connections for bulk encoding with `struct`.
+
+Connections whose messages have the same layout form a group. Each field of a group becomes a column, which is
+a list with one value for each connection.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +19,19 @@ Columns = dict[str, Sequence[int]]
 
 ECHO = {"icmp": 8, "icmpv6": 128}
 ANSWER = {"icmp": 0, "icmpv6": 129}
-"""ICMP types of echo requests, the only ones tracked, and of their replies: RFC 792, RFC 4443 section 4."""
+"""The ICMP types of echo requests and echo replies (RFC 792, and RFC 4443 section 4).
+
+Pings are the only ICMP connections that are transferred.
+"""
 
 UNKNOWN = "because connections with the protocol {} cannot be transferred to another host"
 
 
 class Shape(NamedTuple):
-    """The properties that determine the layout of a message. nat: what NAT rewrites."""
+    """The properties of a connection that determine the layout of its encoded message.
+
+    `nat` specifies whether NAT rewrites the source, the destination or both.
+    """
 
     protocol: str
     version: int
@@ -32,9 +42,10 @@ class Shape(NamedTuple):
 def by_shape(
     connections: Iterable[Connection], untold: Callable[[Connection], str] = lambda _: ""
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
-    """Group the connections that can be created in conntrack by shape; reason -> number of the others.
+    """Group the transferable connections by message layout, and count the rest by reason.
 
-    untold: returns a reason against a connection besides its protocol, or ''.
+    `untold` is an additional check. The check returns the reason why a connection cannot be transferred, or
+    an empty string.
     """
     shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
     for connection in connections:
@@ -47,7 +58,11 @@ def by_shape(
 
 
 def ends(name: str, members: Sequence[Ends]) -> Columns:
-    """Columns of addresses and ports; for ICMP the identifier, and type and code as one number."""
+    """Return the addresses and ports of connection tuples as columns whose keys begin with `name`.
+
+    The columns "low" and "high" hold the source port and the destination port. For ICMP, "low" holds the
+    identifier, and "high" combines the type and the code.
+    """
     if members[0].icmp is None:
         low = [connection.source_port for connection in members]
         high = [connection.destination_port for connection in members]
@@ -63,21 +78,26 @@ def ends(name: str, members: Sequence[Ends]) -> Columns:
 
 
 def slot(octets: int, name: str) -> tuple[Part, ...]:
-    """The place of a column's values in a layout."""
+    """Return a placeholder of `octets` bytes for a message template, filled from the column `name`."""
     return number(octets, Var(name), limit=(1 << 8 * octets) - 1)
 
 
 def _unknown(connection: Connection) -> str:
-    """Why a connection cannot be created, or ''. Checks its tuples, too: another daemon may send them."""
+    """Return why no conntrack entry can be created for a connection, or '' if the connection is valid.
+
+    The function also validates the tuples, because the connection may come from another host's daemon.
+    """
     protocol, original, reply = connection.protocol, connection.original, connection.reply
-    six = ":" in original.source
-    alike = six is (":" in original.destination) is (":" in reply.source) is (":" in reply.destination)
+    is_ipv6 = ":" in original.source
+    same_family = (
+        is_ipv6 is (":" in original.destination) is (":" in reply.source) is (":" in reply.destination)
+    )
     if protocol in ("tcp", "udp"):
-        known = original.icmp is None and reply.icmp is None
+        is_supported = original.icmp is None and reply.icmp is None
     else:
-        asks = original.icmp is not None and original.icmp[1] == ECHO.get(protocol)
-        known = asks and reply.icmp is not None and six is (protocol == "icmpv6")
-    return "" if known and alike else UNKNOWN.format(protocol)
+        is_echo_request = original.icmp is not None and original.icmp[1] == ECHO.get(protocol)
+        is_supported = is_echo_request and reply.icmp is not None and is_ipv6 is (protocol == "icmpv6")
+    return "" if is_supported and same_family else UNKNOWN.format(protocol)
 
 
 def _shape(connection: Connection) -> Shape:

@@ -1,11 +1,13 @@
-"""Packet-outs that create entries in Open vSwitch's userspace conntrack. Pure.
+"""Build the packet-outs that create entries in the userspace conntrack of Open vSwitch.
 
-It has no command for that. But the actions of a packet-out may commit a packet to conntrack without an
-output, which creates a normal entry. Errors are not reported: read the zone back.
+Open vSwitch has no command that creates an entry. However, a packet-out can commit a packet to conntrack
+without sending the packet to any port. Open vSwitch reports no errors for such a commit, so the caller must
+read the zone afterwards.
 
-TCP entries are created in the reverse direction and with a mark, for
-`openflow_apps/conntrack/` to renew them. Translated ones are not: nothing is denied in a zone
-of NAT, and conntrack translates packets with other sequence numbers as well (process_one in lib/conntrack.c).
+The real TCP sequence numbers are unknown. A TCP entry is therefore marked and created in the reverse
+direction, and the flows in `openflow_apps/conntrack/` later recreate the entry from a real packet. Entries
+with NAT do not need this step: a NAT zone denies no packets, and conntrack also translates packets with
+unexpected sequence numbers (process_one in lib/conntrack.c).
 """
 
 from __future__ import annotations
@@ -26,14 +28,21 @@ BOTH_NAT = "because the connection uses both source NAT and destination NAT"
 
 
 class Packets(NamedTuple):
-    """Messages of one shape. actions: length of the actions in bytes. bodies: actions, then a frame."""
+    """A batch of packet-outs that all have the same layout.
+
+    Each item of `bodies` has the encoded actions, followed by a frame. `actions` is the length of the encoded
+    actions in bytes.
+    """
 
     actions: int
     bodies: Sequence[bytes]
 
 
 def packets(connections: Iterable[Connection], zone: int) -> tuple[list[Packets], Counter[str]]:
-    """Packets for every connection that userspace conntrack supports; reason -> number of the others."""
+    """Build a packet-out for each connection that the userspace conntrack supports.
+
+    Return the packet-outs, and the number of unsupported connections for each reason.
+    """
     shapes, untransferable = by_shape(connections, _untold)
     return [_packets(shape, members, zone) for shape, members in shapes.items()], untransferable
 
@@ -47,11 +56,11 @@ def _packets(shape: Shape, members: Sequence[Connection], zone: int) -> Packets:
         [connection.original for connection in members],
         [connection.reply for connection in members],
     )
-    renewed = _renewed(shape)
-    if renewed:
+    needs_renewal = _renewed(shape)
+    if needs_renewal:
         first, second = second, first
     columns: Columns = {
-        "mark": [connection.mark | CARRIED * renewed for connection in members],
+        "mark": [connection.mark | CARRIED * needs_renewal for connection in members],
         "labels": [connection.labels for connection in members],
         **ends("first", first),
         **ends("second", second),
@@ -67,14 +76,21 @@ def _renewed(shape: Shape) -> bool:
 
 @lru_cache(maxsize=64)
 def _message(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
-    """Pass packets of both directions through conntrack: original, reply; for TCP reply, original, reply.
+    """Build the template of a packet-out that passes a frame through conntrack in both directions.
 
-    Kept, since the same zone gets the last changes during the downtime of its VM.
+    Return the length of the actions and the template. The frame passes in the original direction and then in
+    the reply direction. A TCP frame passes three times, and begins with the reply direction unless the
+    connection uses NAT.
+
+    The template is cached, because the final transfer needs the same template during the VM's downtime.
     """
-    marked = [set_field(f.CT_MARK, Var("mark")), *([set_field(f.CT_LABEL, Var("labels"))] * shape.labelled)]
-    begin = ct(zone, commit=True, force=True, execute=[*_nat(shape), *marked])
-    # NAT rewrites the packet, so there a clone passes conntrack.
-    actions = [clone(begin) if shape.nat else begin, *_turned(shape, "second"), ct(zone)]
+    mark_actions = [
+        set_field(f.CT_MARK, Var("mark")),
+        *([set_field(f.CT_LABEL, Var("labels"))] * shape.labelled),
+    ]
+    commit_action = ct(zone, commit=True, force=True, execute=[*_nat(shape), *mark_actions])
+    # NAT rewrites the packet, so a connection with NAT is committed with a clone of the packet.
+    actions = [clone(commit_action) if shape.nat else commit_action, *_turned(shape, "second"), ct(zone)]
     if shape.protocol == "tcp":
         actions += [*_turned(shape, "first"), ct(zone)]
     commands = [part for action in actions for part in action.parts]
@@ -82,15 +98,15 @@ def _message(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, La
 
 
 def _nat(shape: Shape) -> Iterator[Action]:
-    """The NAT action: the translated address and port are those in the reply direction."""
+    """Yield the NAT action, which takes the translated address and port from the reply tuple."""
     for rewritten in shape.nat:
-        end, port = ("destination", "high") if rewritten == "src" else ("source", "low")
-        ported = None if shape.protocol in ECHO else Var(f"second_{port}")
-        yield nat(rewritten, shape.version, Var(f"second_{end}"), ported)
+        side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
+        nat_port = None if shape.protocol in ECHO else Var(f"second_{port}")
+        yield nat(rewritten, shape.version, Var(f"second_{side}"), nat_port)
 
 
 def _turned(shape: Shape, name: str) -> Iterator[Action]:
-    """Rewrite the packet's addresses and ports to those of a direction."""
+    """Yield actions that rewrite the packet's addresses and ports for one direction of the connection."""
     source, destination = (f.IPV4_SRC, f.IPV4_DST) if shape.version == 4 else (f.IPV6_SRC, f.IPV6_DST)
     yield set_field(source, Var(f"{name}_source"))
     yield set_field(destination, Var(f"{name}_destination"))
@@ -103,25 +119,29 @@ def _turned(shape: Shape, name: str) -> Iterator[Action]:
         yield set_field(ports[1], Var(f"{name}_high"))
 
 
-# -- frames ------------------------------------------------------------------------------------------------
-
 _TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
-"""The header between ports and checksum: arbitrary sequence numbers, header length, ACK, and the largest
-window (RFC 9293 section 3.1)."""
+"""The fields of the TCP header between the ports and the checksum (RFC 9293 section 3.1).
+
+The fields hold arbitrary sequence numbers, the header length, the ACK flag and the largest window.
+"""
 
 _REST = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
 
 
 def _frame(shape: Shape) -> list[Part]:
-    """A frame from `first_source` to `first_destination`, with zeros as MAC addresses."""
+    """Return the template of the Ethernet frame that creates a conntrack entry.
+
+    The IP addresses come from the columns `first_source` and `first_destination`. Both MAC addresses are
+    zero.
+    """
     low, high, checksum = (slot(2, name) for name in ("first_low", "first_high", "checksum"))
     rest = _REST[shape.protocol]
     if shape.protocol in ECHO:
         body: list[Part] = [*high, *checksum, *low, bytes(2)]
     else:
         body = [*low, *high, rest, *checksum, bytes(2 * (shape.protocol == "tcp"))]
-    octets = 4 if shape.version == 4 else 16
-    addresses = [*slot(octets, "first_source"), *slot(octets, "first_destination")]
+    address_bytes = 4 if shape.version == 4 else 16
+    addresses = [*slot(address_bytes, "first_source"), *slot(address_bytes, "first_destination")]
     if shape.version == 4:
         return [bytes(12) + b"\x08\x00" + _ip4(shape), *slot(2, "ip_checksum"), *addresses, *body]
     head = pack(">IHBB", 6 << 28, _length(shape), NUMBERS[shape.protocol], 64)
@@ -133,16 +153,21 @@ def _length(shape: Shape) -> int:
 
 
 def _ip4(shape: Shape) -> bytes:
-    """The header up to its checksum: RFC 791 section 3.1."""
+    """Return the part of the IPv4 header that precedes the checksum (RFC 791 section 3.1)."""
     return pack(">BBHIBB", 0x45, 0, 20 + _length(shape), 0, 64, NUMBERS[shape.protocol])
 
 
 def _checksums(shape: Shape, columns: Columns) -> Columns:
-    """Checksums by RFC 1071: the ones' complement sum of 16-bit words is the whole number modulo 65535."""
-    both = [sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)]
+    """Compute the transport checksum and, for IPv4, the header checksum of each frame (RFC 1071).
+
+    The ones' complement sum of 16-bit words equals the data, read as one integer, modulo 65535.
+    """
+    address_sums = [
+        sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)
+    ]
     body = int.from_bytes(_REST[shape.protocol], "big")
     pseudo = 0 if shape.protocol == "icmp" else _length(shape) + NUMBERS[shape.protocol]
-    covered = [0] * len(both) if shape.protocol == "icmp" else both
+    covered = [0] * len(address_sums) if shape.protocol == "icmp" else address_sums
     sums: Columns = {
         "checksum": [
             -(body + pseudo + addresses + low + high) % 0xFFFF or 0xFFFF
@@ -151,5 +176,5 @@ def _checksums(shape: Shape, columns: Columns) -> Columns:
     }
     if shape.version == 4:
         head = int.from_bytes(_ip4(shape), "big")
-        sums["ip_checksum"] = [-(head + addresses) % 0xFFFF for addresses in both]
+        sums["ip_checksum"] = [-(head + addresses) % 0xFFFF for addresses in address_sums]
     return sums

@@ -1,8 +1,8 @@
-"""Select the conntrack entries to transfer in a live migration, and changes since the last transfer. Pure.
+"""Select the conntrack entries that a live migration transfers to the destination host.
 
-A zone is read as the lines of a dump without counters and timeouts (`drivers.conntrack`): two readings differ
-only in what changed, so the second one, during the VM's downtime, costs next to nothing. Hosts exchange these
-lines, too: the source parses none, the destination each one once.
+A zone is read as lines of text without counters and timeouts, so two dumps differ only in the entries that
+have changed. This makes the second transfer, during the VM's downtime, very cheap. The hosts exchange the
+lines as text. Only the destination host parses the lines, and it parses each line once.
 """
 
 from __future__ import annotations
@@ -20,10 +20,13 @@ from vswitchctl.model.state.conntrack import ASKED, CARRIED, RENEWED, Connection
 from vswitchctl.pipeline.conntrack_text import parse_connection
 
 _OVER = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})
-"""TCP states of a side that neither sends nor expects anything more (ct_dpif_tcp_state)."""
+"""In these TCP states, a peer neither sends nor expects any more data (ct_dpif_tcp_state)."""
 
 REFRESH = 10.0
-"""Interval in seconds: in a userspace datapath idle UDP and ICMP entries expire in 30 s (lib/conntrack.h)."""
+"""The interval in seconds at which transferred UDP and ICMP entries are created again.
+
+The userspace datapath deletes such entries after 30 idle seconds (lib/conntrack.h).
+"""
 
 _OPENING = frozenset({"SYN_SENT", "SYN_RECV", "CLOSED"})
 
@@ -51,10 +54,12 @@ class Leaving(BaseModel):
 
 
 class TransferredConnections(NamedTuple):
-    """Transferred connections, as they were opened, without their zone.
+    """The connections of one transfer between hosts, in their original direction and without a zone.
 
-    ended: transferred before, and closed since. left: reason -> number of those not transferred, or its
-    change. Never transferred: remaining timeouts, TCP windows, expectations of FTP or TFTP.
+    `ended` lists the connections that were transferred earlier and have since closed. `left` counts the
+    untransferable connections by reason. In an incremental transfer, `left` holds the change of each count.
+
+    Remaining timeouts, TCP windows, and the expectations of FTP and TFTP are never transferred.
     """
 
     connections: tuple[Connection, ...] = ()
@@ -63,27 +68,28 @@ class TransferredConnections(NamedTuple):
 
 
 def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> TransferredConnections:
-    """The live connections of these lines, without those that differ from a `gone` one only in their state.
+    """Select the open connections to transfer from the lines of a conntrack dump.
 
-    Raises ValueError on an invalid line.
+    `gone` has the lines that have disappeared since the previous dump. A connection is omitted if only its
+    state has changed since that dump. Raises ValueError if a line is invalid.
     """
-    (old, former_left), (new, left) = _living(gone), _living(lines)
-    known, alive = set(old), {_key(connection) for connection in new} if old else set()
-    ended = tuple(connection for connection in old if _key(connection) not in alive)
-    left.subtract(former_left)
+    (old, previously_skipped), (new, skipped) = _living(gone), _living(lines)
+    previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
+    ended = tuple(connection for connection in old if _key(connection) not in open_keys)
+    skipped.subtract(previously_skipped)
     return TransferredConnections(
-        tuple(connection for connection in new if connection not in known), ended, left
+        tuple(connection for connection in new if connection not in previous), ended, skipped
     )
 
 
 def fading(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
-    """The connections, except TCP, to create again before they expire: see REFRESH."""
+    """Return the open non-TCP connections, whose entries must be refreshed before they expire."""
     opened = tuple(connection for connection in change.connections if connection.protocol != "tcp")
     return updated(known, change._replace(connections=opened))
 
 
 def updated(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
-    """Return the connections that are open after the change."""
+    """Apply a change to the known connections, and return the connections that are then open."""
     ended = {_key(connection) for connection in change.ended}
     latest = {_key(connection): connection for connection in (*known, *change.connections)}
     return tuple(connection for key, connection in latest.items() if key not in ended)
@@ -91,29 +97,39 @@ def updated(known: Iterable[Connection], change: TransferredConnections) -> tupl
 
 @without_collecting
 def _living(lines: Iterable[str]) -> tuple[list[Connection], Counter[str]]:
-    """The connections to transfer; reason -> number of the others."""
-    connections, left = [], Counter[str]()
+    """Parse the lines of a conntrack dump, and return the open connections that can be transferred.
+
+    The second result counts the untransferable connections by reason.
+    """
+    connections, skipped = [], Counter[str]()
     for line in lines:
         protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _stays(protocol, state, bool(mark & RENEWED))
         if reason is None:
-            if mark & CARRIED:  # as in `Connection.opened`, without a copy for each change
+            # Restore the original direction. `Connection.opened` does the same, but needs an extra copy.
+            if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
             connections.append(Connection(protocol, original, reply, 0, None, mark, labels))
         elif reason:
-            left[reason] += 1
-    return connections, left
+            skipped[reason] += 1
+    return connections, skipped
 
 
 def missing(wanted: Iterable[Connection], lines: Iterable[str]) -> tuple[Connection, ...]:
-    """Wanted connections that a zone lacks, or has with other data. Raises ValueError on an invalid line."""
+    """Return the wanted connections that a conntrack dump lacks or lists with different values.
+
+    Raises ValueError if a line of the dump is invalid.
+    """
     present = set(_living(lines)[0])
     return tuple(connection for connection in wanted if connection not in present)
 
 
 def unrenewed(lines: Iterable[str]) -> int:
-    """Number of connections that still need the flows of `openflow_apps/conntrack/`."""
+    """Count the transferred connections that still need the special flows for a migration.
+
+    `openflow_apps/conntrack/transferred_connections.py` defines these flows.
+    """
     return sum(bool(parse_connection(line).mark & (CARRIED | RENEWED)) for line in lines)
 
 
@@ -123,7 +139,10 @@ def _key(connection: Connection) -> tuple[object, ...]:
 
 @lru_cache(maxsize=1024)
 def _stays(protocol: str, state: str, renewed: bool) -> str | None:
-    """Why a connection is not transferred, '' where it is closed; None for one to transfer."""
+    """Return why a connection is not transferred, or None if the connection should be transferred.
+
+    The reason is an empty string for a closed connection.
+    """
     states = frozenset(state.split("/"))
     if protocol == "tcp":
         if states <= _OVER:

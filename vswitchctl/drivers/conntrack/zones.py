@@ -1,7 +1,8 @@
-"""Read, create and delete the conntrack entries of a zone, on either datapath.
+"""Read, create and delete the conntrack entries of a zone, on the kernel or userspace datapath.
 
-A live migration reads the zone on the source host (`read`), selects connections to transfer, or changes since
-(`drivers.conntrack.select`), creates them on the destination (`inject`), and reads back the result.
+A live migration reads the zone on the source host with `read`, and `select.py` selects the connections to
+transfer. The destination host creates the entries with `inject`, and then reads its zone to verify the
+result.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ if TYPE_CHECKING:
 
 
 class Conntrack:
-    """Conntrack of one datapath. kind: 'netdev' or 'system'. bridge: any on this datapath."""
+    """The conntrack table of one datapath.
+
+    `kind` is the datapath type, 'netdev' or 'system'. `bridge` is the name of any bridge on that datapath.
+    """
 
     def __init__(self, kind: str, bridge: str, openflow: OpenFlowDriver, appctl: Unixctl) -> None:
         self._kind = kind
@@ -29,14 +33,18 @@ class Conntrack:
         self._appctl = appctl
 
     def read(self, zone: int) -> frozenset[str]:
-        """A line for each connection, equal as long as that is unchanged. Raises Unreachable, UserError."""
+        """Return one line of text for each connection in the zone.
+
+        A line changes only if its connection changes. Raises Unreachable or UserError if the dump fails.
+        """
         datapath = f"{self._kind}@ovs-{self._kind}"
         return frozenset(self._appctl.lines("dpctl/dump-conntrack", "-m", datapath, f"zone={zone}"))
 
     def inject(self, zone: int, connections: Iterable[Connection]) -> Counter[str]:
-        """Create entries, or set their marks; reason -> number of failures. Raises Unreachable, ApplyError.
+        """Create conntrack entries in a zone, and update the marks of entries that already exist.
 
-        Open vSwitch does not report other errors: see `drivers.conntrack.select.missing`.
+        Return the number of failed entries for each failure reason. Open vSwitch does not report every
+        failure, so the caller must read the zone to find missing entries. Raises Unreachable or ApplyError.
         """
         if self._kind == "system":
             return put(connections, zone)
@@ -45,13 +53,14 @@ class Conntrack:
         return untransferable
 
     def end(self, zone: int, connections: Iterable[Connection]) -> None:
-        """Delete entries, except those that Open vSwitch can delete only with their zone.
+        """Delete the conntrack entries of the given connections.
 
-        Raises Unreachable, ApplyError.
+        The method skips entries that Open vSwitch can delete only by flushing the whole zone. Raises
+        Unreachable or ApplyError.
         """
-        endable = [connection._replace(zone=zone) for connection in connections if connection.endable]
-        self._openflow.flush_connections(self._bridge, endable)
+        deletable = [connection._replace(zone=zone) for connection in connections if connection.endable]
+        self._openflow.flush_connections(self._bridge, deletable)
 
     def empty(self, zone: int) -> None:
-        """Delete all entries of a zone. Raises Unreachable, ApplyError."""
+        """Delete all conntrack entries of a zone. Raises Unreachable or ApplyError."""
         self._openflow.flush_zones(self._bridge, [zone])
