@@ -1,1 +1,1 @@
-"""DHCP and DNS services of networks: dnsmasq processes, and the one that keeps them running."""
+"""Run dnsmasq as the DHCP and DNS service of a network, and restart dnsmasq if it exits."""

@@ -12,7 +12,10 @@ from vswitchctl.drivers.dnsmasq.namespace_netlink import with_iproute_in
 
 
 def prepare_for_changed_addresses(namespace: str) -> None:
-    """Prepare a namespace whose reservations or subnets may have changed. Raises OSError."""
+    """Let the DHCP service reach its clients after reservations or subnets have changed.
+
+    The function turns off reverse path filtering and flushes the neighbour cache. Raises OSError.
+    """
 
     def prepare(iproute: IPRoute) -> None:
         _accept_former_subnets()
@@ -34,9 +37,10 @@ def _forget_neighbours(iproute: IPRoute) -> None:
 
 
 def _accept_former_subnets() -> None:
-    """Turn off reverse path filtering in the calling thread's namespace, which inherits it from the host.
+    """Turn off reverse path filtering in the calling thread's namespace.
 
-    The namespace has no route to a former subnet, so Linux would drop a renewal from such a subnet.
+    A new namespace inherits this setting from the host. The namespace has no route to a deleted subnet, so
+    the filter would drop a DHCP renewal from a client that still has an address in that subnet.
     """
     for setting in Path("/proc/sys/net/ipv4/conf").glob("*/rp_filter"):
         setting.write_text("0")

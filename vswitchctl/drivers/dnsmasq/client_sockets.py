@@ -24,10 +24,16 @@ MAX_EARLY_FRAMES: Final = 1000
 
 LIMIT_INTERVAL: Final = 1.0
 MAX_MESSAGES: Final = 20
-"""After this many messages from one MAC address, the kernel drops the rest until LIMIT_INTERVAL ends."""
+"""The maximum number of messages from one MAC address in each `LIMIT_INTERVAL`.
+
+The socket filter drops further messages until the interval ends.
+"""
 
 MAX_MUTED_CLIENTS: Final = 50
-"""Each muted client needs four instructions, and a jump in classic BPF can skip at most 255."""
+"""The maximum number of MAC addresses that the socket filter can block.
+
+Each address needs four instructions, and a jump in classic BPF can skip at most 255 instructions.
+"""
 
 HOP_LIMIT: Final = 64
 
@@ -41,10 +47,16 @@ def checksum(data: bytes) -> bytes:
 
 
 class ClientSockets:
-    """The packet sockets of the namespace in which the object was created."""
+    """The packet sockets that exchange frames with DHCP clients.
+
+    The sockets belong to the network namespace of the thread that creates the object.
+    """
 
     def __init__(self, selection: Sequence[Line]) -> None:
-        """Open the sockets. The instructions in `selection` jump to the label "drop" for unwanted frames."""
+        """Open the packet sockets.
+
+        `selection` is a BPF program that jumps to the label "drop" for unwanted frames.
+        """
         self._selection = selection
         self._requests = socket.socket(
             socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.htons(_ETH_P_ALL)
@@ -72,18 +84,26 @@ class ClientSockets:
     async def receive(self) -> tuple[bytes, bytes]:
         """Wait for a frame that is within its sender's rate limit. Return the source MAC and the frame."""
         while True:
-            await asyncio.sleep(0)  # sock_recv does not yield to other networks while frames are waiting.
+            # Let the tasks of other networks run, because sock_recv does not yield while frames are queued.
+            await asyncio.sleep(0)
             frame = await asyncio.get_running_loop().sock_recv(self._requests, MAX_FRAME_BYTES)
             mac = frame[frames.SOURCE_MAC : frames.ETHERTYPE]
             if self._admit(mac):
                 return mac, frame
 
     def send(self, mac: bytes, ethertype: int, packet: bytes) -> None:
-        """Send an IP packet to a MAC address, because the IP address may belong to another client."""
+        """Send an IP packet directly to a MAC address.
+
+        A neighbour lookup could return the wrong MAC address, because the packet's destination IP address may
+        belong to another client.
+        """
         self._replies.sendto(packet, (DEVICE, ethertype, 0, 0, mac))
 
     def _admit(self, mac: bytes) -> bool:
-        """Count a message. Mute a sender that exceeds the limit, so that it cannot fill the queue."""
+        """Count a message, and return whether its sender is within the rate limit.
+
+        The socket filter blocks a sender that reaches the limit, so that the sender cannot fill the queue.
+        """
         if not self._counts:
             self._timer = asyncio.get_running_loop().call_later(LIMIT_INTERVAL, self._end_interval)
         self._counts[mac] += 1
@@ -106,7 +126,7 @@ class ClientSockets:
 
 
 def _drop_muted(muted: Iterable[bytes]) -> Iterator[Line]:
-    """Yield the end of a socket filter, which accepts a frame unless its sender is muted."""
+    """Yield the last instructions of the socket filter, which drop frames from the `muted` MAC addresses."""
     for mac in muted:
         yield Instruction(bpf.LOAD_WORD, frames.SOURCE_MAC)
         yield Instruction(bpf.IF_EQUAL, int.from_bytes(mac[:4]), otherwise=mac.hex())

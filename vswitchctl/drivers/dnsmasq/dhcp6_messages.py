@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Sequence
 from ipaddress import IPv6Address
 from typing import Final, NamedTuple
 
-# Sections 7.3, 21 and 21.13 define the message types, the options and the status codes.
+# RFC 8415 defines the message types (section 7.3), options (section 21) and status codes (section 21.13).
 SOLICIT, ADVERTISE, REQUEST, CONFIRM, RENEW, REBIND, REPLY, RELEASE = range(1, 9)
 INFORMATION_REQUEST, RELAY_FORWARD = 11, 12
 CLIENT_ID, SERVER_ID, IA_NA, IA_TA, IA_ADDRESS = range(1, 6)
@@ -54,12 +54,15 @@ class Request(NamedTuple):
 
     @property
     def addresses(self) -> set[IPv6Address]:
-        """Return all addresses that the message names."""
+        """Return all IPv6 addresses that the client lists in its message."""
         return {address for association in self.associations for address in association.addresses}
 
 
 def parse_request(message: bytes) -> Request | None:
-    """Parse a client's message. Return None if a server must discard the message (sections 16 and 18.3.3)."""
+    """Parse a DHCPv6 message from a client.
+
+    Return None if a server must discard the message (RFC 8415 sections 16 and 18.3.3).
+    """
     kind, transaction = struct.unpack_from("B3s", message)
     options = list(_parse_options(message[_HEADER_BYTES:]))
     associations = [_parse_association(code, value) for code, value in options if code in _IA_HEADER_BYTES]
@@ -77,10 +80,11 @@ def parse_request(message: bytes) -> Request | None:
 
 
 def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes) -> bytes:
-    """Return the message for dnsmasq. `link` selects the subnet, and dnsmasq copies `token` to its reply.
+    """Wrap a client's request in a Relay-forward message for dnsmasq.
 
-    For a message that is not relayed, dnsmasq looks up the sender's MAC address by neighbour discovery, and
-    serves no other client while it waits (src/dhcp6.c, get_client_mac).
+    `link` selects the subnet, and dnsmasq copies `token` to its reply. If the request were not relayed,
+    dnsmasq would look up the sender's MAC address by neighbour discovery, and would serve no other client
+    while it waits (src/dhcp6.c, get_client_mac).
     """
     options = _without(request.options, (CLIENT_ID, SERVER_ID, RAPID_COMMIT, IA_NA, IA_TA))
     if client_id := dict(request.options).get(CLIENT_ID):
@@ -106,8 +110,9 @@ def parse_relay_reply(message: bytes) -> tuple[bytes, Options]:
 def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes | None:
     """Return the reply to the client, or None if dnsmasq has not yet loaded the client's reservation."""
     requested = dict(request.options)
-    # No other server receives the client's messages. The service therefore also replies in the name of a
-    # former server, so that a client that was moved to this network does not have to wait until it rebinds.
+    # The reply repeats the server ID from the request, even if that ID belongs to the client's previous
+    # server. A client that was moved to this network then does not have to wait until it rebinds. This is
+    # safe because no other server receives the client's messages.
     identifiers = dict(offer) | requested
     body = b"".join(
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
@@ -134,12 +139,18 @@ def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes |
 
 
 def _served_association(request: Request) -> Association | None:
-    """Return the association that gets the reserved addresses. An IA_NA with addresses is preferred."""
+    """Choose the client's identity association (IA) that receives the reserved addresses.
+
+    An IA_NA that already lists addresses is preferred.
+    """
     return min(request.associations, key=lambda ia: (ia.code != IA_NA, not ia.addresses), default=None)
 
 
 def _offered_times(offer: Options) -> tuple[bytes, bytes]:
-    """Return the encoded T1 and T2, and the encoded lifetimes, which are empty if no address is offered."""
+    """Return the encoded timers T1 and T2 and the encoded address lifetimes from dnsmasq's offer.
+
+    The lifetimes are empty if dnsmasq offers no address.
+    """
     association = dict(offer).get(IA_NA, b"")
     address = dict(_parse_options(association[_IA_HEADER_BYTES[IA_NA] :])).get(IA_ADDRESS, b"")
     return association[4:12], address[16:24]
@@ -148,14 +159,17 @@ def _offered_times(offer: Options) -> tuple[bytes, bytes]:
 def _answer_associations(
     request: Request, reserved: Reserved, timers: bytes, lifetimes: bytes
 ) -> Iterator[bytes]:
-    """Yield an option for each association. Lifetimes of 0 withdraw an address (section 18.3.4)."""
+    """Yield a reply option for each identity association (IA) in the request.
+
+    The reply withdraws an address by setting its lifetimes to 0 (RFC 8415 section 18.3.4).
+    """
     served = _served_association(request)
     for association in request.associations:
-        named = association.addresses
-        granted = list(_choose_addresses(reserved, named)) if association is served else []
+        requested = association.addresses
+        granted = list(_choose_addresses(reserved, requested)) if association is served else []
         entries = dict.fromkeys(granted, lifetimes)
         if request.kind in (RENEW, REBIND):
-            entries |= {address: bytes(8) for address in named if address not in granted}
+            entries |= {address: bytes(8) for address in requested if address not in granted}
         header = association.iaid + (timers if granted else bytes(8))
         body = b"".join(_option(IA_ADDRESS, address.packed + times) for address, times in entries.items())
         yield _option(
@@ -164,7 +178,10 @@ def _answer_associations(
 
 
 def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Iterator[IPv6Address]:
-    """Yield the reserved addresses that the client names, or else the last one of each subnet."""
+    """Yield the reserved addresses that the client requests in each subnet.
+
+    If the client requests no reserved address of a subnet, yield that subnet's last reserved address.
+    """
     for addresses in reserved:
         yield from [address for address in addresses if address in named] or addresses[-1:]
 

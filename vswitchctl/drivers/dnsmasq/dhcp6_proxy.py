@@ -30,25 +30,25 @@ from vswitchctl.errors import UserError
 LOG = logging.getLogger(__name__)
 
 ALL_SERVERS: Final = "ff02::1:2"
-"""RFC 8415 section 7.1 defines this multicast address."""
+"""The multicast address of all DHCPv6 relay agents and servers (RFC 8415 section 7.1)."""
 
 MAX_PENDING_REQUESTS: Final = 256
 MAX_REPLY_BYTES: Final = 65535
 WARNING_INTERVAL: Final = 60.0
 
 CLIENT_PORT, SERVER_PORT = 546, 547
-"""RFC 8415 section 7.2 defines these UDP ports."""
+"""The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
 DHCP6_MESSAGES: Final = (
     *frames.require(bpf.LOAD_HALF, frames.ETHERTYPE, frames.IPV6),
     *frames.require(bpf.LOAD_BYTE, frames.IPV6_NEXT_HEADER, socket.IPPROTO_UDP),
     *frames.require(bpf.LOAD_WORD, frames.IPV6_PAYLOAD, CLIENT_PORT << 16 | SERVER_PORT),
 )
-"""These instructions select the frames for the proxy."""
+"""These BPF instructions select the DHCPv6 messages that clients send to a server."""
 
 
 class Client(NamedTuple):
-    """The source addresses of a message."""
+    """The MAC address and the IPv6 source address of a DHCPv6 client."""
 
     mac: bytes
     address: bytes
@@ -106,7 +106,10 @@ class Dhcp6Proxy:
             self._warn(error)
 
     def _current_relay(self) -> socket.socket:
-        """Return the socket towards dnsmasq. Open a new socket if the daemon has replaced the device."""
+        """Return the socket that relays messages to dnsmasq.
+
+        The socket is opened again if the daemon has replaced the service's network device.
+        """
         if self._relay and self._relay.getsockname()[3] != interface_index(self._relay.fileno(), DEVICE):
             self._close_relay()
         if self._relay is None:
@@ -129,7 +132,10 @@ class Dhcp6Proxy:
 
 
 def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
-    """Return an IPv6 packet. The UDP checksum includes a pseudo-header (RFC 8200 section 8.1)."""
+    """Wrap a DHCPv6 reply in UDP and IPv6 headers.
+
+    The UDP checksum includes a pseudo-header (RFC 8200 section 8.1).
+    """
     addresses, length = source + destination, frames.UDP_HEADER + len(message)
     udp = struct.pack("!HHH", SERVER_PORT, CLIENT_PORT, length)
     udp += checksum(addresses + struct.pack("!HH", length, socket.IPPROTO_UDP) + udp + message)
@@ -137,10 +143,12 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
 
 
 def _open_relay_socket(namespace: str) -> socket.socket:
-    """Open a socket on the service's link-local address, whose multicasts never leave the namespace.
+    """Open the socket that relays messages to dnsmasq, bound to the service's link-local address.
 
-    dnsmasq replies to a relay on the server port. With `bind-dynamic`, dnsmasq lets other sockets share that
-    port (dnsmasq 2.90, src/dhcp6.c, dhcp6_init), and Linux prefers the socket that is bound to an address.
+    Multicasts from this socket never leave the namespace. The socket uses the DHCPv6 server port, because
+    dnsmasq sends its replies to a relay on that port. With `bind-dynamic`, dnsmasq lets other sockets share
+    the port (dnsmasq 2.90, src/dhcp6.c, dhcp6_init), and Linux prefers the socket that is bound to an
+    address.
     """
     enter(namespace)
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:

@@ -11,7 +11,10 @@ from typing import Final
 LOG = logging.getLogger(__name__)
 
 MAX_QUERY_BYTES: Final = 1232
-"""A query with the longest name and EDNS padding (RFC 8467) needs less than half of this size."""
+"""The maximum size of a DNS query that the relay forwards.
+
+A query with the longest name and EDNS padding (RFC 8467) needs less than half of this size.
+"""
 
 MAX_QUERY_RATE: Final = 200
 """The relay passes on this many queries per second for each network. Cached replies do not count."""
@@ -31,7 +34,10 @@ _MAX_LABEL_BYTES, _MAX_NAME_BYTES = 63, 255
 _CLASS_IN, _TYPE_OPT = 1, 41
 
 _META_TYPES: Final = frozenset({0, _TYPE_OPT, *range(128, 255)})
-"""These types include TKEY, TSIG, IXFR and AXFR (RFC 6895 section 3.1). Type 255, ANY, is a normal lookup."""
+"""The relay refuses these query types, which include TKEY, TSIG, IXFR and AXFR.
+
+See RFC 6895 section 3.1. The relay treats type 255 (ANY) as a normal lookup.
+"""
 
 _OPT_RECORD: Final = struct.Struct("!BH6xH")
 """An EDNS record begins with an empty name, its type, six other bytes, and its length (RFC 6891)."""
@@ -74,7 +80,8 @@ def refusal_code(request: bytes) -> int | None:
         return REFUSED
     rest = request[_HEADER.size + len(question) :]
     if answers or authorities or additionals != bool(rest) or (rest and not _is_edns_record(rest)):
-        return REFUSED  # A TSIG or SIG(0) signature is an additional record.
+        # This check also refuses signed queries, because TSIG and SIG(0) signatures are additional records.
+        return REFUSED
     return None
 
 

@@ -33,14 +33,17 @@ from vswitchctl.drivers.dnsmasq.instance import RESOLVERS
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 
 ADDRESS: Final = ("127.0.0.1", 5353)
-"""dnsmasq sends queries for unknown names here. See `features/dhcp/compile_dnsmasq.py`."""
+"""The relay listens on this address for the queries that dnsmasq cannot resolve itself.
+
+`features/dhcp/compile_dnsmasq.py` configures the same address in dnsmasq.
+"""
 
 MAX_PENDING_QUERIES: Final = 1024
 """If this many queries of one network are waiting for a reply, the relay drops further queries."""
 
 
 class Relay(asyncio.DatagramProtocol):
-    """The relay of one namespace, from `open` to `close`."""
+    """A DNS relay that forwards the queries from one namespace to the upstream resolvers."""
 
     def __init__(
         self, directory: Path, sockets: tuple[socket.socket, socket.socket], limit: QueryLimit
@@ -57,7 +60,10 @@ class Relay(asyncio.DatagramProtocol):
 
     @classmethod
     async def open(cls, directory: Path, limit: QueryLimit) -> Self:
-        """Listen inside the namespace with the directory's name. Raises UserError, OSError."""
+        """Start a relay in the namespace that has the same name as `directory`.
+
+        Raises UserError or OSError if the sockets cannot be opened.
+        """
         with ThreadPoolExecutor(1) as thread:
             sockets = thread.submit(_listen, directory.name).result()
         relay = cls(directory, sockets, limit)
@@ -68,7 +74,7 @@ class Relay(asyncio.DatagramProtocol):
 
     @property
     def outdated(self) -> bool:
-        """Whether the namespace is another one now."""
+        """Return whether the namespace has been deleted or replaced since the relay was opened."""
         return _identity(self._namespace) != self._identity
 
     def close(self) -> None:
@@ -124,25 +130,28 @@ class Relay(asyncio.DatagramProtocol):
 
 
 def server_failure(query: bytes) -> bytes:
-    """The answer SERVFAIL to a query: RFC 1035 section 4.1.1. So clients need not wait for none."""
+    """Return a SERVFAIL reply (RFC 1035 section 4.1.1), so that the client need not wait for a timeout."""
     return error_reply(query, SERVFAIL)
 
 
 def _listen(namespace: str) -> tuple[socket.socket, socket.socket]:
-    """Open sockets in a namespace, in a thread of their own."""
+    """Enter a namespace, and bind the relay's UDP and TCP sockets.
+
+    Call this function in a temporary thread, because the thread stays in the namespace.
+    """
     enter(namespace)
-    datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-    streams = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
-    streams.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    for one in (datagrams, streams):
-        one.bind(ADDRESS)
-    return datagrams, streams
+    udp_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    tcp_socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    tcp_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    for listener in (udp_socket, tcp_socket):
+        listener.bind(ADDRESS)
+    return udp_socket, tcp_socket
 
 
 def _identity(namespace: Path) -> tuple[int, int]:
-    """What tells a namespace from a later one of its name."""
+    """Return the device and inode numbers that identify a namespace, or (0, 0) if it does not exist."""
     try:
-        found = namespace.stat()
+        status = namespace.stat()
     except FileNotFoundError:
         return 0, 0
-    return found.st_dev, found.st_ino
+    return status.st_dev, status.st_ino

@@ -21,16 +21,19 @@ HEAD_START: Final = 1.0
 """A resolver has this many seconds to reply before the next resolver also gets the query."""
 
 SHORT_HEAD_START: Final = 0.1
-"""This head start applies to a resolver that has recently missed a reply."""
+"""If a resolver was recently slow, the next resolver gets the query after only this many seconds."""
 
 RESOLVER_TIMEOUT: Final = 5.0
-"""After this many seconds, a resolver counts as silent. The C library waits equally long (resolv.conf(5))."""
+"""A resolver counts as unresponsive if it has not replied after this many seconds.
+
+The C library uses the same timeout (resolv.conf(5)).
+"""
 
 QUERY_TIMEOUT: Final = 10.0
 """dnsmasq may forget a forwarded query after this many seconds (TIMEOUT in its src/config.h)."""
 
 RECHECK_INTERVAL: Final = 30.0
-"""After this many seconds, a slow or silent resolver gets its full time again."""
+"""After this many seconds, the normal timeouts apply again to a slow or unresponsive resolver."""
 
 Ask = Callable[[bytes, str], Awaitable[bytes | None]]
 
@@ -45,12 +48,12 @@ class _Resolver:
 
     @property
     def head_start(self) -> float:
-        """Return the seconds before the next resolver is asked."""
+        """Return how many seconds to wait for this resolver before querying the next resolver."""
         return SHORT_HEAD_START if time.monotonic() < self.slow_until else HEAD_START
 
     @property
     def timeout(self) -> float:
-        """Return the seconds before a later resolver's negative reply is accepted."""
+        """Return the seconds to wait for this resolver before a later resolver's negative reply counts."""
         return SHORT_HEAD_START if time.monotonic() < self.silent_until else RESOLVER_TIMEOUT
 
     async def ask(self, send: Ask, query: bytes) -> bytes | None:
@@ -71,7 +74,7 @@ class _Resolver:
 
 
 class Resolvers:
-    """The resolvers of one network, over one transport."""
+    """The upstream DNS resolvers of one network, queried over either UDP or TCP."""
 
     def __init__(self, send: Ask) -> None:
         self._send = send
@@ -102,7 +105,7 @@ class Resolvers:
                 break
         for attempt, _ in deadlines:
             await race.wait(attempt, None, unless=_is_conclusive)
-        # A negative reply is final only if the earlier resolvers have failed or have had their time.
+        # A negative reply is final only if all earlier resolvers have failed or timed out.
         for attempt, deadline in deadlines:
             await race.wait(attempt, deadline - time.monotonic(), unless=has_records)
             if attempt.done() and (reply := attempt.result()) and _is_conclusive(reply):
@@ -116,7 +119,7 @@ class _Race:
         self._attempts: list[asyncio.Future[bytes | None]] = []
 
     async def start(self, request: Awaitable[bytes | None]) -> asyncio.Future[bytes | None]:
-        """Start an attempt, and return it after its clock has begun to run."""
+        """Start a query to one resolver as a task, and return the task after it has begun to run."""
         self._attempts.append(asyncio.ensure_future(request))
         await asyncio.sleep(0)
         return self._attempts[-1]
@@ -124,11 +127,11 @@ class _Race:
     async def wait(
         self, attempt: asyncio.Future[bytes | None], seconds: float | None, unless: Callable[[bytes], bool]
     ) -> None:
-        """Wait until the attempt ends, the time passes, or any reply meets the condition `unless`."""
+        """Wait until `attempt` finishes, `seconds` have passed, or any reply meets the condition `unless`."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while not (attempt.done() or self.has(unless)):
-                    pending = [other for other in self._attempts if not other.done()]
+                    pending = [task for task in self._attempts if not task.done()]
                     await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
 
     def has(self, condition: Callable[[bytes], bool]) -> bool:
@@ -136,7 +139,10 @@ class _Race:
         return any(map(condition, self._replies()))
 
     def best_reply(self) -> bytes | None:
-        """Return the first resolver's conclusive reply, or an error reply if no reply is conclusive."""
+        """Return the first reply in resolver order that is not a failure.
+
+        If all replies are failures, return the first failure. Return None if no resolver has replied.
+        """
         return min(self._replies(), key=is_failure, default=None)
 
     def cancel(self) -> None:

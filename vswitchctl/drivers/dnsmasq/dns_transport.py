@@ -15,7 +15,7 @@ TCP_TIMEOUT: Final = 10.0
 
 
 async def ask_by_udp(query: bytes, address: str) -> bytes | None:
-    """Wait for the resolver's reply, and return None if the resolver is unreachable.
+    """Send a query over UDP, and return the reply, or None if the resolver is unreachable.
 
     Each query has its own socket, and therefore a random source port (RFC 5452).
     """
@@ -41,7 +41,7 @@ async def ask_by_udp(query: bytes, address: str) -> bytes | None:
 
 
 async def ask_by_tcp(query: bytes, address: str) -> bytes | None:
-    """Wait for the resolver's reply, and return None if the connection fails."""
+    """Send a query over TCP, and return the reply, or None if the connection fails."""
     try:
         reader, writer = await asyncio.open_connection(address, DNS_PORT)
         with closing(writer):

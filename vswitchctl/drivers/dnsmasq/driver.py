@@ -34,14 +34,21 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.resources import Owner, ServiceSpec
 
 KEEPER_SECONDS: Final = 10.0
-"""Minimum number of seconds between two starts of a keeper that keeps ending."""
+"""The minimum number of seconds between two starts of the keeper, the process that supervises dnsmasq."""
 
 
 class ServiceDriver:
-    """Starts, changes and ends instances. Whatever a former daemon left is found in their directory."""
+    """Starts, reconfigures and stops the dnsmasq instances of this host.
+
+    The driver finds the instances of a previous daemon by their directories.
+    """
 
     def __init__(self, directory: Path = DIRECTORY, keeper_ended: Callable[[], None] = lambda: None) -> None:
-        """keeper_ended: called in another thread; the next `bring` starts that process again."""
+        """Create the driver, and find the existing dnsmasq instances.
+
+        Another thread calls `keeper_ended` after the keeper process, which supervises dnsmasq, has exited.
+        The next call of `bring` restarts the keeper.
+        """
         self._directory = directory
         self._keeper_ended = keeper_ended
         self._running: Mapping[str, ServiceSpec] = {}
@@ -50,23 +57,27 @@ class ServiceDriver:
         self._protected: set[str] = set()
 
     def retire(self, services: Collection[str]) -> None:
-        """End the instances that are not among these, before their namespaces go."""
-        gone = self._there.difference(services)
-        if not gone:
+        """Stop and delete the dnsmasq instances whose namespaces are not listed in `services`.
+
+        Call this method before the namespaces are deleted.
+        """
+        obsolete = self._there.difference(services)
+        if not obsolete:
             return
         with held(self._directory):
-            for namespace in gone:
+            for namespace in obsolete:
                 Instance(self._directory / namespace).remove()
-        self._there -= gone
-        self._protected -= gone
+        self._there -= obsolete
+        self._protected -= obsolete
         if not self._there:
             end_keeper(self._directory)
             RestartLog(self._directory).file.unlink(missing_ok=True)
 
     def bring(self, services: Mapping[str, ServiceSpec], *, moved: bool) -> dict[Owner, str]:
-        """Have these run, with their files as they are now; returns why some do not.
+        """Start or update dnsmasq for each service, and return an error message for each failed network.
 
-        moved: devices have changed since, so that a namespace may be another one.
+        `moved` is true if network devices have changed since the last call, in which case a namespace may
+        have been replaced.
         """
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
@@ -79,16 +90,18 @@ class ServiceDriver:
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
-            # This may end the keeper of a previous daemon. The lock ensures that it is not starting dnsmasq.
+            # This call may stop the keeper process of a previous daemon. The lock ensures that the old keeper
+            # is not in the middle of starting dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
 
     def _bring_protected(self, namespace: str, spec: ServiceSpec) -> None:
-        """Protect a namespace if this daemon has not yet done so, and update the namespace's dnsmasq.
+        """Install a namespace's packet filter and blackhole rules, and update the namespace's dnsmasq.
 
-        After that, the keeper repairs the protection. If the kernel cannot provide the protection, dnsmasq
-        still serves the network, and the error is raised after dnsmasq has been updated.
+        The daemon installs this protection only once, and the keeper process repairs it afterwards. If the
+        kernel cannot provide the protection, dnsmasq still serves the network, and the error is raised after
+        dnsmasq has been updated.
         """
         try:
             if namespace not in self._protected:
@@ -98,9 +111,9 @@ class ServiceDriver:
             _bring(Instance(self._directory / namespace), spec)
 
     def _log_recoveries(self, served_networks: set[Owner]) -> None:
-        """Record a successful start of dnsmasq if the keeper's last attempt to start it failed.
+        """Add a success to the restart log for each running dnsmasq whose last logged start failed.
 
-        `vswitchctl doctor` then stops reporting that failure.
+        `vswitchctl doctor` then stops reporting the failure.
         """
         log = RestartLog(self._directory)
         last_failures = {restart.process: restart.failure for restart in log.read()}
@@ -113,11 +126,12 @@ class ServiceDriver:
         return self._keeper is not None and self._keeper.poll() is None
 
     def _wake_keeper(self) -> None:
-        """Start the process that keeps instances running, or have it look at them."""
+        """Signal the keeper process to check all dnsmasq instances, or start the keeper if necessary."""
         if self._keeper is not None and self._keeper_runs:
             self._keeper.send_signal(signal.SIGHUP)
             return
-        end_keeper(self._directory)  # that of a former daemon may be of another version
+        # A keeper process that a previous daemon started may run a different version of vswitchctl.
+        end_keeper(self._directory)
         self._keeper = start_keeper(self._directory)
         threading.Thread(target=self._follow, args=[self._keeper], name="DHCP keeper", daemon=True).start()
 
@@ -129,11 +143,12 @@ class ServiceDriver:
 
 
 def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
-    """Start the process that keeps the instances of a directory running.
+    """Start the keeper process, which supervises the dnsmasq instances in a directory.
 
-    SIGHUP is blocked until it has a handler, since one that came before would end it.
+    The keeper starts with SIGHUP blocked, because the signal would kill the process before its handler is
+    installed.
     """
-    former = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
     try:
         process = subprocess.Popen(
             [sys.executable, "-m", KEEPER, str(directory)],
@@ -144,7 +159,7 @@ def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
             start_new_session=True,
         )
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, former)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
     (directory / KEEPER_PIDFILE).write_text(f"{process.pid}\n")
     return process
 
@@ -155,7 +170,7 @@ def _bring(instance: Instance, spec: ServiceSpec) -> None:
             RESERVATIONS: spec.reservations,
             OPTIONS: spec.options,
             NAMES: spec.names,
-            RESOLVERS: "".join(f"{one}\n" for one in spec.resolvers),
+            RESOLVERS: "".join(f"{resolver}\n" for resolver in spec.resolvers),
             SETTINGS: spec.settings,
         }
     )

@@ -1,7 +1,8 @@
-"""One dnsmasq in a network namespace: start, stop, and have it read its files again.
+"""Start, stop and reload one dnsmasq process in a network namespace.
 
-Its directory outlives the daemon. It is outside of the daemon's own, which other users may not enter: dnsmasq
-reads reservations and names again as a user without rights.
+Each instance has a directory, which remains when the daemon exits. dnsmasq reloads its reservations and names
+as an unprivileged user. The directory is therefore outside the daemon's own directory, which other users
+cannot enter.
 """
 
 from __future__ import annotations
@@ -27,18 +28,24 @@ from vswitchctl.errors import UserError
 from vswitchctl.time_scale import scaled
 
 DIRECTORY: Final = Path("/run/vswitchctl-dhcp")
-"""Has a directory for each service, with the name of its namespace."""
+"""This directory has a subdirectory for each dnsmasq instance, named after the instance's namespace."""
 
 PROGRAM: Final = "dnsmasq"
 USER: Final = "dnsmasq"
-"""What it runs as once it has its sockets; made by its package on Debian and Fedora."""
+"""dnsmasq switches to this user after it has opened its sockets.
+
+The dnsmasq packages of Debian and Fedora create the user.
+"""
 
 UNPRIVILEGED_UID: Final = 65534
-"""Where there is no such user: the one without any files (linux/highuid.h, DEFAULT_OVERFLOWUID)."""
+"""dnsmasq runs with this UID if the host has no user named dnsmasq.
+
+The UID owns no files (DEFAULT_OVERFLOWUID in linux/highuid.h).
+"""
 
 KEEPER: Final = "vswitchctl.drivers.dnsmasq.keeper"
 KEEPER_PIDFILE: Final = "keeper.pid"
-"""The process that starts instances again."""
+"""The module and the pidfile of the keeper process, which restarts dnsmasq instances that exit."""
 
 LOG_COMMAND: Final = "journalctl -t dnsmasq"
 """The command that shows the messages of dnsmasq."""
@@ -49,7 +56,7 @@ SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
     *("dnsmasq.conf", "reservations", "options", "names", "resolvers"),
 )
 READ_AGAIN: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
-"""Files that a running dnsmasq reads again at SIGHUP: dnsmasq(8), NOTES."""
+"""A running dnsmasq reloads these files when it receives SIGHUP (see NOTES in dnsmasq(8))."""
 
 LOADED: Final = "loaded"
 """This marker file contains the pid of a dnsmasq that has loaded the current files and has no outdated lease.
@@ -62,19 +69,19 @@ _ROUTES_IPV6: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
 
 
 def find_dnsmasq() -> str:
-    """The path of dnsmasq. Raises UserError where it is not installed."""
-    found = shutil.which(PROGRAM, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
-    if found is None:
+    """Return the path of the dnsmasq program. Raises UserError if dnsmasq is not installed."""
+    program = shutil.which(PROGRAM, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
+    if program is None:
         raise UserError(
             "this host cannot serve DHCP and DNS, because dnsmasq is not installed",
             "install dnsmasq: apt install dnsmasq-base",
         )
-    return found
+    return program
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """The dnsmasq of the namespace that has the directory's name."""
+    """A dnsmasq process and its files. The process runs in the namespace named like `directory`."""
 
     directory: Path
 
@@ -88,7 +95,10 @@ class Instance:
 
     @property
     def pid(self) -> int | None:
-        """Its process, None where it does not run in the namespace that has the name now."""
+        """Return the PID of dnsmasq, or None if dnsmasq is not running in the instance's namespace.
+
+        A process in a deleted namespace of the same name does not count.
+        """
         pid = read_pid(self.pidfile, PROGRAM)
         return pid if pid is not None and runs_in(pid, self.namespace) else None
 
@@ -103,7 +113,8 @@ class Instance:
                 return str(error)
             return "dnsmasq is not running"
         with suppress(FileNotFoundError, ProcessLookupError):
-            state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]  # See proc(5).
+            # The process state follows the command name, which is in parentheses (proc(5)).
+            state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
             if state == "T":
                 return "dnsmasq was stopped by a signal"
         return ""
@@ -118,12 +129,15 @@ class Instance:
 
     @property
     def wanted(self) -> bool:
-        """Whether it is to run."""
+        """Return whether dnsmasq should run, which is the case while its configuration file exists."""
         return (self.directory / SETTINGS).exists()
 
     @property
     def owner(self) -> str:
-        """The network that it serves, as 'site/networks/web': the first line of its settings."""
+        """Return the network that this dnsmasq serves, such as 'site/networks/web'.
+
+        The name is stored in the first line of the configuration file.
+        """
         try:
             with (self.directory / SETTINGS).open() as file:
                 return file.readline().removeprefix("# ").strip()
@@ -195,7 +209,8 @@ class Instance:
         program = find_dnsmasq()
         self.stop()
         self._prepare_directory()
-        with ThreadPoolExecutor(1) as thread:  # a network namespace belongs to a thread, and this one ends
+        # A temporary thread enters the network namespace, so that the caller's namespace does not change.
+        with ThreadPoolExecutor(1) as thread:
             thread.submit(self._start, program).result()
         self._write(LOADED, str(self.pid))
 
@@ -215,7 +230,7 @@ class Instance:
             *(f"--user={_user().pw_name}", f"--group={grp.getgrgid(_user().pw_gid).gr_name}"),
         ]
         try:
-            done = subprocess.run(
+            result = subprocess.run(
                 command,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
@@ -226,12 +241,12 @@ class Instance:
             )
         except subprocess.TimeoutExpired as error:
             raise UserError(f"dnsmasq was not ready after {START_SECONDS:.0f} seconds") from error
-        if done.returncode != 0:
-            said = done.stderr.strip().splitlines() or [f"exit code {done.returncode}"]
-            raise UserError(f"dnsmasq does not start: {said[-1].removeprefix('dnsmasq: ')}")
+        if result.returncode != 0:
+            error_lines = result.stderr.strip().splitlines() or [f"exit code {result.returncode}"]
+            raise UserError(f"dnsmasq does not start: {error_lines[-1].removeprefix('dnsmasq: ')}")
 
     def stop(self) -> None:
-        """End dnsmasq, even if it runs in a namespace that was deleted."""
+        """Stop dnsmasq, even if it runs in a namespace that was deleted."""
         pid = read_pid(self.pidfile, PROGRAM)
         if self.pidfile.exists() and self._read(LOADED) is None:
             # An older release may have started several processes, of which the pidfile names only the last.
@@ -242,7 +257,7 @@ class Instance:
             end_process(pid)
 
     def remove(self) -> None:
-        """End it for good."""
+        """Stop dnsmasq and delete its files, so that the instance is not restarted."""
         (self.directory / SETTINGS).unlink(missing_ok=True)
         self.stop()
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -250,7 +265,7 @@ class Instance:
 
 @contextmanager
 def held(directory: Path) -> Iterator[None]:
-    """Hold the lock on the directory, without which no instance is started or ended."""
+    """Lock the directory of the instances. Callers hold this lock while they start or stop dnsmasq."""
     directory.mkdir(mode=0o711, parents=True, exist_ok=True)
     directory.chmod(0o711)  # mkdir applies the umask, and dnsmasq must reach its files as another user.
     lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -262,7 +277,7 @@ def held(directory: Path) -> Iterator[None]:
 
 
 def instances(directory: Path) -> tuple[Instance, ...]:
-    """Every instance that there is, or was."""
+    """Return every dnsmasq instance that has a directory, whether or not its process is running."""
     if not directory.exists():
         return ()
     return tuple(Instance(path) for path in sorted(directory.iterdir()) if path.is_dir())
@@ -274,7 +289,10 @@ def process_name(owner: str) -> str:
 
 
 def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
-    """Network -> why one of its services here does not run, '' where all do."""
+    """Map each network to the reason why its dnsmasq on this host is not running.
+
+    The reason is an empty string if all dnsmasq instances of the network are running.
+    """
     problems: dict[str, str] = {}
     for instance in instances(directory):
         owner = instance.owner
@@ -284,7 +302,7 @@ def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
 
 
 def end_keeper(directory: Path) -> None:
-    """End the process that starts instances again."""
+    """Stop the keeper process, which restarts dnsmasq instances that exit."""
     pidfile = directory / KEEPER_PIDFILE
     pid = read_pid(pidfile, KEEPER)
     if pid is not None:
@@ -293,7 +311,10 @@ def end_keeper(directory: Path) -> None:
 
 
 def end_services(directory: Path = DIRECTORY) -> None:
-    """End all processes, as where the switch ends, too. The next daemon starts them again."""
+    """Stop all dnsmasq instances and their keeper process, for example when Open vSwitch is stopped.
+
+    The daemon starts the processes again at its next start.
+    """
     end_keeper(directory)
     for instance in instances(directory):
         instance.stop()

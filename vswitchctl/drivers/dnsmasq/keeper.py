@@ -31,7 +31,7 @@ from vswitchctl.errors import VswitchctlError
 
 
 class Keeper:
-    """Watches all instances of a directory."""
+    """Supervises all dnsmasq instances in a directory."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -41,22 +41,23 @@ class Keeper:
         self._attempts: dict[str, tuple[int, float]] = {}
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
-        # The relays of one network share a limit. The limit exists as long as one of these relays exists.
+        # The DNS relays of one network share a rate limit, which is freed with the network's last relay.
         self._limits = WeakValueDictionary[str, QueryLimit]()
 
     async def run(self) -> None:
-        """Go on until SIGTERM."""
+        """Supervise the dnsmasq instances until the process receives SIGTERM."""
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGHUP, self._changed.set)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])  # see `driver.start_keeper`
+        # `driver.start_keeper` blocked SIGHUP so that the signal could not arrive before its handler existed.
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
         while True:
             self._changed.clear()
-            there = {instance.namespace: instance for instance in instances(self._directory)}
-            for name in self._watched.keys() - there.keys():
+            by_namespace = {instance.namespace: instance for instance in instances(self._directory)}
+            for name in self._watched.keys() - by_namespace.keys():
                 self._forget(name)
-            for name in (self._relays.keys() | self._guards.keys()) - there.keys():
+            for name in (self._relays.keys() | self._guards.keys()) - by_namespace.keys():
                 await self._leave(name)
-            for instance in there.values():
+            for instance in by_namespace.values():
                 self._keep(instance, loop)
                 relay = self._relays.get(instance.namespace)
                 if relay is None or relay.outdated:
@@ -64,7 +65,7 @@ class Keeper:
             await self._changed.wait()
 
     def _keep(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> None:
-        """Start it where it has ended, and watch it."""
+        """Restart dnsmasq if it has exited, and watch the process for its next exit."""
         name = instance.namespace
         pid = instance.pid
         if pid is None:
@@ -75,11 +76,11 @@ class Keeper:
             return
         self._forget(name)
         if pid is None:
-            attempts, since = self._attempts.get(name, (0, 0.0))
-            attempts = 0 if loop.time() - since > STEADY_SECONDS else attempts
+            attempts, last_start = self._attempts.get(name, (0, 0.0))
+            attempts = 0 if loop.time() - last_start > STEADY_SECONDS else attempts
             wait = backoff(attempts)
-            if loop.time() - since < wait:
-                loop.call_later(wait - (loop.time() - since), self._changed.set)
+            if loop.time() - last_start < wait:
+                loop.call_later(wait - (loop.time() - last_start), self._changed.set)
                 return
             self._attempts[name] = attempts + 1, loop.time()
             pid = self._start(instance)
@@ -87,12 +88,12 @@ class Keeper:
             loop.call_later(1.0, self._changed.set)
             return
         try:
-            handle = os.pidfd_open(pid)
+            pidfd = os.pidfd_open(pid)
         except ProcessLookupError:
             self._changed.set()
             return
-        self._watched[name] = pid, handle
-        loop.add_reader(handle, self._ended, name)
+        self._watched[name] = pid, pidfd
+        loop.add_reader(pidfd, self._ended, name)
 
     def _start(self, instance: Instance) -> int | None:
         with held(self._directory):
@@ -112,16 +113,17 @@ class Keeper:
         self._changed.set()
 
     def _forget(self, name: str) -> None:
-        _, handle = self._watched.pop(name, (0, 0))
-        if handle:
-            asyncio.get_running_loop().remove_reader(handle)
-            os.close(handle)
+        _, pidfd = self._watched.pop(name, (0, 0))
+        if pidfd:
+            asyncio.get_running_loop().remove_reader(pidfd)
+            os.close(pidfd)
 
     async def _enter(self, instance: Instance) -> None:
-        """Open the guard and the DNS relay in the namespace of an instance."""
+        """Start the DNS relay of an instance, and the `Guard` that maintains its packet filter."""
         await self._leave(instance.namespace)
         owner = instance.owner
-        # The daemon sends SIGHUP when it has written the files or created a missing namespace.
+        # Skip an incomplete instance. The daemon sends SIGHUP after it has created the files and the
+        # namespace.
         if not owner or not (NETNS_DIR / instance.namespace).exists():
             return
         report = partial(
@@ -140,7 +142,7 @@ class Keeper:
             self._log.add(f"DNS relay of {owner}", LOG_COMMAND, str(error))
 
     async def _leave(self, namespace: str) -> None:
-        """Close everything that is open in a namespace."""
+        """Close the DNS relay and the `Guard` of a namespace."""
         if relay := self._relays.pop(namespace, None):
             relay.close()
         if guard := self._guards.pop(namespace, None):

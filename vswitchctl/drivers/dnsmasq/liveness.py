@@ -1,7 +1,8 @@
-"""Check that dnsmasq replies, with a DNS query from inside its own namespace.
+"""Check that dnsmasq replies, by sending a DNS query from inside dnsmasq's namespace.
 
 dnsmasq serves DHCP and DNS in one loop of one thread (dnsmasq 2.90, src/dnsmasq.c, main). A process that
-replies to a DNS query therefore also reads DHCP requests. A DHCP request would change its leases.
+replies to a DNS query therefore also reads DHCP requests. The check sends no DHCP request, because such a
+request would change dnsmasq's leases.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
             selector.register(query_socket, selectors.EVENT_READ, namespace)
         for _ in range(_ATTEMPTS):
             for namespace, query_socket in waiting.items():
-                with suppress(OSError):  # The address is missing, so the service counts as silent.
+                # Sending fails if the service lacks its IP address. The service then counts as not replying.
+                with suppress(OSError):
                     query_socket.sendto(_QUERY, (addresses[namespace], _DNS_PORT))
             deadline = time.monotonic() + timeout / _ATTEMPTS
             while waiting and (events := selector.select(deadline - time.monotonic())):

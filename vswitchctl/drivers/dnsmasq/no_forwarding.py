@@ -20,13 +20,16 @@ from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_iproute_in
 from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL
 
 RULE_PRIORITY: Final = 1
-"""The rule follows the kernel's rule for local addresses, which has priority 0."""
+"""The blackhole rule comes directly after the kernel's rule for local addresses, which has priority 0."""
 
 _ADD_RULE: Final = (rtnl.RTM_NEWRULE, NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE)
-"""pyroute2's command "add" sets NLM_F_EXCL, with which Linux can mistake a narrower rule for a duplicate."""
+"""The netlink message type and flags that add a routing rule without NLM_F_EXCL.
+
+pyroute2's command "add" sets NLM_F_EXCL, with which Linux can mistake a narrower rule for a duplicate.
+"""
 
 _ALWAYS_LISTED: Final = ("FRA_TABLE", "FRA_SUPPRESS_PREFIXLEN", "FRA_PROTOCOL")
-"""Linux reports these attributes for every rule. They do not select packets."""
+"""Linux reports these attributes for every routing rule. The attributes do not select packets."""
 
 _SETTINGS: Final = {socket.AF_INET: Path("/proc/sys/net/ipv4"), socket.AF_INET6: Path("/proc/sys/net/ipv6")}
 

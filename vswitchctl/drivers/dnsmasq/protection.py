@@ -1,4 +1,4 @@
-"""Protects the namespace of a DHCP and DNS service, and restores the protection if something removes it."""
+"""Installs and repairs the packet filter and blackhole rules that protect a DHCP and DNS service."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from vswitchctl.drivers.netns import NETNS_DIR, enter
 from vswitchctl.errors import UserError
 
 REPAIR_DELAY: Final = 0.1
-"""The guard waits this many seconds after a change, so that one check covers a series of changes."""
+"""A repair starts this many seconds after a netlink notification, so that it covers a series of changes."""
 
 
 def protect(namespace: str) -> None:
@@ -43,17 +43,24 @@ def protect(namespace: str) -> None:
 
 def _protect(channel: Channel) -> None:
     call_iproute(stop_forwarding)
-    # A missing device is not an error. The guard adds the filter when the daemon has created the device.
+    # A missing device is not an error. `Guard` adds the packet filter after the daemon has created the
+    # device.
     for index, name in socket.if_nameindex():
         if name == DEVICE:
             install_request_filter(channel, index)
 
 
 class Guard:
-    """Keeps one namespace protected and replies to its DHCP clients, until `close` is called."""
+    """Maintains the packet filter and blackhole rules of one namespace until `close` is called.
+
+    The guard also runs the DHCPv6 proxy, and refuses DHCPv4 renewals of outdated addresses.
+    """
 
     def __init__(self, instance: Instance, report: Callable[[str], None]) -> None:
-        """Start the guard's tasks. The function `report` receives failures. Raises UserError and OSError."""
+        """Start the background tasks, which pass their error messages to `report`.
+
+        Raises UserError or OSError if the sockets cannot be opened in the namespace.
+        """
         with ThreadPoolExecutor(1) as thread:
             self._sockets = thread.submit(_open_sockets, instance.namespace).result()
         changes, renewals, clients = self._sockets
@@ -75,7 +82,10 @@ class Guard:
 
 
 def _open_sockets(namespace: str) -> tuple[socket.socket, ClientSockets, ClientSockets | None]:
-    """Open the guard's sockets in a namespace. The DHCPv6 proxy gets no sockets if the kernel lacks IPv6."""
+    """Enter a namespace, and open the sockets for netlink notifications, DHCPv4 renewals and DHCPv6.
+
+    The DHCPv6 sockets are None if the kernel lacks IPv6.
+    """
     enter(namespace)
     clients = ClientSockets(DHCP6_MESSAGES) if socket.AF_INET6 in ip_families() else None
     return _open_change_socket(), ClientSockets(RENEWALS), clients

@@ -33,7 +33,7 @@ SOURCE_MAC, ETHERTYPE = 6, 12
 IPV4_VERSION, IPV4_FRAGMENT, IPV4_PROTOCOL, IPV4_SOURCE, IPV4_PAYLOAD = 14, 20, 23, 26, 34
 IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_PAYLOAD = 20, 22, 54
 DESTINATION_PORT, UDP_HEADER = 2, 8
-# RFC 2131 section 2 defines these fields.
+# RFC 2131 section 2 defines the offsets of these DHCP fields.
 HTYPE, CIADDR, GIADDR, CHADDR, COOKIE, OPTIONS = (
     IPV4_PAYLOAD + UDP_HEADER + offset for offset in (1, 12, 24, 28, 236, 240)
 )
@@ -41,34 +41,38 @@ HTYPE, CIADDR, GIADDR, CHADDR, COOKIE, OPTIONS = (
 ARP, IPV4, IPV6 = 0x0806, 0x0800, 0x86DD
 DNS_PORT, DHCP_PORT = 53, 67
 
-# RFC 2132 defines these numbers.
+# RFC 2132 defines the magic cookie, the option codes and the message types of DHCP.
 MAGIC_COOKIE: Final = 0x63825363
 PAD, OVERLOAD, MESSAGE_TYPE, END = 0, 52, 53, 255
 DISCOVER, REQUEST, RELEASE, INFORM = 1, 3, 7, 8
 
 ICMP_ECHO_REQUEST: Final = 8
 ICMPV6_REQUESTS: Final = (128, 133, 135, 136)
-"""Echo request (RFC 4443), router solicitation, neighbour solicitation and advertisement (RFC 4861)."""
+"""The filter accepts these ICMPv6 types.
+
+The types are echo request (RFC 4443), and router solicitation, neighbour solicitation and neighbour
+advertisement (RFC 4861).
+"""
 
 MAX_OPTIONS_SEARCHED: Final = 20
-"""The message type must be among this many first options, because classic BPF has no loops."""
+"""The filter searches at most this many DHCP options for the message type, as classic BPF has no loops."""
 
 
 def _accept_only(load: int, offset: int, *values: int) -> Iterator[Line]:
-    """Accept the frame if the field has one of the values, and drop it otherwise."""
+    """Yield BPF instructions that accept a frame only if the field at `offset` has one of `values`."""
     yield Instruction(load, offset)
     yield from (Instruction(bpf.IF_EQUAL, value, then="accept") for value in values)
     yield Instruction(bpf.RETURN, TC_ACT_SHOT)
 
 
 def require(load: int, offset: int, value: int) -> Iterator[Line]:
-    """Drop the frame unless the field has the value."""
+    """Yield BPF instructions that drop a frame unless the field at `offset` equals `value`."""
     yield Instruction(load, offset)
     yield Instruction(bpf.IF_EQUAL, value, otherwise="drop")
 
 
 def _compare(load: int, offset: int, other_offset: int, then: str = "", otherwise: str = "") -> list[Line]:
-    """Jump depending on whether two fields are equal."""
+    """Return BPF instructions that jump to `then` if two fields are equal, and to `otherwise` if not."""
     return [
         Instruction(load, offset),
         Instruction(bpf.COPY_A_TO_X),
@@ -84,18 +88,22 @@ def _check_ipv6() -> Iterator[Line]:
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_FRAGMENT, then="fragment6")
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="drop")
     yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, *ICMPV6_REQUESTS)
-    yield "fragment6"  # A large ping has fragments. Linux ignores fragmented neighbour discovery (RFC 6980).
+    # ICMPv6 fragments are accepted so that large pings work. Linux ignores fragmented neighbour discovery
+    # messages (RFC 6980).
+    yield "fragment6"
     yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, socket.IPPROTO_ICMPV6)
     yield "dns6"
     yield from _accept_only(bpf.LOAD_HALF, IPV6_PAYLOAD + DESTINATION_PORT, DNS_PORT)
 
 
 def _check_ipv4() -> Iterator[Line]:
-    yield from require(bpf.LOAD_BYTE, IPV4_VERSION, 0x45)  # A longer header could contain a source route.
+    # The filter drops packets with IPv4 options, because the options could contain a source route.
+    yield from require(bpf.LOAD_BYTE, IPV4_VERSION, 0x45)
     yield Instruction(bpf.LOAD_BYTE, IPV4_PROTOCOL)
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMP, then="icmp")
     yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
-    yield Instruction(bpf.IF_ANY_BIT, 0x3FFF, then="drop")  # A later fragment could hide the message type.
+    # The filter drops fragments, because a later fragment could hide the DHCP message type.
+    yield Instruction(bpf.IF_ANY_BIT, 0x3FFF, then="drop")
     yield Instruction(bpf.LOAD_BYTE, IPV4_PROTOCOL)
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_TCP, then="tcp")
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_UDP, otherwise="drop")
@@ -136,7 +144,8 @@ def _check_dhcp_type() -> Iterator[Line]:
         yield Instruction(bpf.LOAD_BYTE_AFTER_X, 0)
         yield Instruction(bpf.IF_EQUAL, MESSAGE_TYPE, then="message type")
         yield Instruction(bpf.IF_EQUAL, END, then="accept")
-        yield Instruction(bpf.IF_EQUAL, OVERLOAD, then="drop")  # The type could be in the field 'file'.
+        # With option overload, the message type could be hidden in the DHCP field 'file'.
+        yield Instruction(bpf.IF_EQUAL, OVERLOAD, then="drop")
         yield Instruction(bpf.IF_EQUAL, PAD, then=f"skip {number}")
         yield Instruction(bpf.LOAD_BYTE_AFTER_X, 1)
         yield Instruction(bpf.ADD, 1)
@@ -153,12 +162,13 @@ _VERDICTS: Final[tuple[Line, ...]] = (
     *("drop", Instruction(bpf.RETURN, TC_ACT_SHOT)),
 )
 
-# A conditional jump can skip at most 255 instructions, so the program has two parts. Each part has its own
-# verdicts.
+# A conditional BPF jump can skip at most 255 instructions, so the program has two parts. Each part ends with
+# its own "accept" and "drop" labels.
 PROGRAM: Final = bpf.assemble(
     [
         Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
-        Instruction(bpf.IF_EQUAL, socket.PACKET_LOOPBACK, then="accept"),  # See `dhcp6_proxy.py`.
+        # The DHCPv6 proxy in `dhcp6_proxy.py` reaches dnsmasq with looped-back multicast packets.
+        Instruction(bpf.IF_EQUAL, socket.PACKET_LOOPBACK, then="accept"),
         Instruction(bpf.LOAD_HALF, ETHERTYPE),
         Instruction(bpf.IF_EQUAL, ARP, then="accept"),
         Instruction(bpf.IF_EQUAL, IPV4, then="ipv4"),

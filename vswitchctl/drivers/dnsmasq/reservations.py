@@ -23,7 +23,7 @@ class Reservations:
         self.subnets: list[IPv6Network] = []
 
     def refresh(self) -> None:
-        """Read the files if they have changed."""
+        """Read dnsmasq's configuration file and reservations file again if either file has changed."""
         versions = [(status.st_ino, status.st_mtime_ns) for status in map(Path.stat, self._files)]
         if versions != self._versions:
             settings, reservations = map(Path.read_text, self._files)

@@ -36,11 +36,11 @@ RENEWALS: Final = (
     bpf.Instruction(bpf.LOAD_WORD, frames.CIADDR),
     bpf.Instruction(bpf.IF_EQUAL, 0, then="drop"),
 )
-"""These instructions select the requests of clients that already have an address."""
+"""These BPF instructions select DHCPREQUEST messages from clients that already have an address."""
 
 
 async def refuse_outdated_renewals(instance: Instance, clients: ClientSockets) -> None:
-    """Reply to outdated renewals until the task is cancelled."""
+    """Send a NAK to each client that renews an outdated address, until the task is cancelled."""
     reservations = Reservations(instance.directory)
     while True:
         try:
@@ -50,7 +50,7 @@ async def refuse_outdated_renewals(instance: Instance, clients: ClientSockets) -
             if frame.startswith(mac, frames.CHADDR) and reservations.is_outdated(mac, leased):
                 server = fcntl.ioctl(clients, _SIOCGIFADDR, struct.pack("40s", DEVICE.encode()))[20:24]
                 clients.send(mac, frames.IPV4, _nak_packet(frame, mac, server, leased))
-        except OSError as error:  # dnsmasq still broadcasts its own NAK.
+        except OSError as error:  # This failure is only logged, because dnsmasq still broadcasts its own NAK.
             LOG.debug("cannot send a DHCP NAK in namespace %s: %s", instance.namespace, error)
 
 
