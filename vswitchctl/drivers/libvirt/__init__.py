@@ -1,4 +1,4 @@
-"""libvirt driver: domains and networks over any number of connections, migrations, hot-plugged NICs."""
+"""The libvirt driver, which reads domains and networks, migrates VMs and hot-plugs NICs."""
 
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 

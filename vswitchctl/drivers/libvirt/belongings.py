@@ -17,11 +17,11 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.views.vms import Belonging
 
 SHARED_POOLS: Final = frozenset({"netfs", "rbd", "gluster", "sheepdog", "iscsi", "iscsi-direct", "vstorage"})
-"""Types of storage pools (libvirt's storage pool format) with volumes that other hosts reach, too."""
+"""The types of libvirt storage pools whose volumes other hosts can also access."""
 
 TPM_STATE: Final = "/var/lib/libvirt/swtpm"
 NVRAM: Final = "/var/lib/libvirt/qemu/nvram"
-"""Default paths of both for the system's libvirt, where the XML names no other."""
+"""The directories in which the system libvirt stores TPM state and UEFI variables by default."""
 
 REMEDIES: Final[Mapping[Belonging, str]] = {
     "tpm": "start the VM first, because libvirt transfers the TPM state only for a running VM",
@@ -34,16 +34,17 @@ REMEDIES: Final[Mapping[Belonging, str]] = {
 
 
 class Left(NamedTuple):
-    """Something that stays on the source host: its kind, and its name for messages."""
+    """An item that a migration leaves on the source host. `what` describes the item in messages."""
 
     kind: Belonging
     what: str
 
 
 def left_behind(domain: Any, there: Callable[[], Any]) -> tuple[Left, ...]:
-    """What the domain would lack on the destination host, to which `there` opens a connection.
+    """Return the items of a domain that a migration would leave on the source host.
 
-    Raises UserError for snapshots and saved memory, which block a migration whatever the caller accepts.
+    `there` returns a libvirt connection to the destination host. Raises UserError if the domain has snapshots
+    or a saved memory image, which always prevent a migration.
     """
     if domain.snapshotNum():
         raise UserError(
@@ -74,13 +75,13 @@ def left_behind(domain: Any, there: Callable[[], Any]) -> tuple[Left, ...]:
 
 
 def has_emulated_tpm(domain: Any) -> bool:
-    """Whether a domain's definition has a TPM with its state in files, wherever they are."""
+    """Return whether the domain's definition has an emulated TPM, which stores its state in files."""
     root = xml.read(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
     return root.find("./devices/tpm/backend[@type='emulator']") is not None
 
 
 def refuse(name: str, belongings: tuple[Left, ...], accepted: tuple[Belonging, ...]) -> None:
-    """Raise UserError where something would stay behind and its kind is not in `accepted`."""
+    """Raise UserError if the migration would leave behind an item whose kind is not in `accepted`."""
     lost = [item for item in belongings if item.kind not in accepted]
     if not lost:
         return
@@ -119,7 +120,10 @@ def _tpms(root: ET.Element, uuid: str) -> Iterator[Left]:
 
 
 def _nvram(root: ET.Element, name: str) -> Iterator[Left]:
-    """The file with a domain's UEFI variables; libvirt chooses the path where the XML names none."""
+    """Yield the file with the domain's UEFI variables, unless the file is on shared storage.
+
+    If the XML specifies no file, the function assumes libvirt's default path.
+    """
     system, loader, nvram = root.find("./os"), root.find("./os/loader"), root.find("./os/nvram")
     stateless = loader is not None and loader.get("stateless") == "yes"
     uefi = system is not None and system.get("firmware") == "efi"
@@ -135,13 +139,13 @@ def _nvram(root: ET.Element, name: str) -> Iterator[Left]:
 
 
 class _Pools:
-    """Storage pools of a connection."""
+    """The storage pools of a libvirt connection."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
 
     def shares(self, pool: str, volume: str) -> bool:
-        """Whether other hosts have this volume; False if unknown."""
+        """Return whether a volume is on shared storage. Return False if libvirt cannot look up the volume."""
         try:
             storage_pool = self._connection.storagePoolLookupByName(pool)
             if xml.read(storage_pool.XMLDesc()).get("type") in SHARED_POOLS:
@@ -152,7 +156,10 @@ class _Pools:
 
 
 def _disks(root: ET.Element, pools: _Pools) -> Iterator[Left]:
-    """Local disks, images of CD-ROMs included: without its image a domain does not start."""
+    """Yield the domain's disks, file systems and persistent memory that are not on shared storage.
+
+    CD-ROM images are included, because a domain does not start if its image is missing.
+    """
     for disk in root.findall("./devices/disk"):
         target = disk.find("target")
         name = f"{disk.get('device', 'disk')} {target.get('dev', '?') if target is not None else '?'}"
@@ -169,7 +176,10 @@ def _disks(root: ET.Element, pools: _Pools) -> Iterator[Left]:
 
 
 def _local(source: ET.Element, pools: _Pools) -> Iterator[str]:
-    """The place of a disk's source if it is local. A block device counts as local, since that is unknown."""
+    """Yield the location of a disk's source if the source is local to this host.
+
+    A block device always counts as local, because the XML does not show whether the device is shared.
+    """
     path, device, pool = source.get("file") or source.get("dir"), source.get("dev"), source.get("pool")
     if path and not is_shared(path):
         yield path
@@ -182,7 +192,10 @@ def _local(source: ET.Element, pools: _Pools) -> Iterator[str]:
 
 
 def _devices(root: ET.Element) -> Iterator[Left]:
-    """Passed-through host devices: at their addresses another host has something else."""
+    """Yield the host devices that are passed through to the domain.
+
+    Another host has different devices at the same addresses.
+    """
     for device in root.findall("./devices/hostdev"):
         yield Left("devices", f"a host device of type {device.get('type', 'host')}")
     for mac in root.findall("./devices/interface[@type='hostdev']/mac"):
@@ -190,5 +203,8 @@ def _devices(root: ET.Element) -> Iterator[Left]:
 
 
 def _has_secret(there: Callable[[], Any], name: str) -> bool:
-    """Whether the destination has a secret. Raises libvirtError where it does not answer."""
+    """Return whether the destination host has a libvirt secret with the given UUID or usage ID.
+
+    Raises libvirtError if the destination host does not reply.
+    """
     return any(name in (secret.UUIDString(), secret.usageID()) for secret in there().listAllSecrets())

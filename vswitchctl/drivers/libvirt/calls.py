@@ -1,4 +1,4 @@
-"""On-demand calls for one domain: read its IP addresses; attach and detach (hot-plug) NICs."""
+"""Read the IP addresses of a libvirt domain, and attach and detach the domain's NICs."""
 
 from __future__ import annotations
 
@@ -18,12 +18,18 @@ SOURCES: Final[tuple[tuple[Literal["agent", "lease", "arp"], int], ...]] = (
     ("lease", libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_LEASE),
     ("arp", libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_ARP),
 )
-"""Sources of a guest's IP addresses, the best first. The agent is queried only if it is connected."""
+"""The sources from which libvirt can read a VM's IP addresses, in order of preference.
+
+The guest agent is queried only if it is connected.
+"""
 
 
 @contextmanager
 def writable(domain: Domain) -> Iterator[Any]:
-    """libvirt's object of a domain, on a temporary connection: the permanent one is read-only."""
+    """Open a temporary read-write connection, and yield libvirt's object for the domain.
+
+    The driver's permanent connection is read-only.
+    """
     connection = libvirt.open(domain.uri)
     try:
         yield connection.lookupByUUIDString(domain.uuid)
@@ -32,7 +38,7 @@ def writable(domain: Domain) -> Iterator[Any]:
 
 
 def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
-    """MAC -> IP addresses of a running domain, and their source."""
+    """Map each MAC address of a running domain to its IP addresses and the source that reported them."""
     by_mac: dict[str, Addresses] = {}
     for name, source in SOURCES:
         if name == "agent" and not agent:
@@ -40,7 +46,7 @@ def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
         try:
             reported = domain.interfaceAddresses(source)
         except libvirt.libvirtError:
-            continue  # no answer from this source: no network with leases, an agent that hangs
+            continue  # A source fails if, for example, no network has DHCP leases or the guest agent hangs.
         for mac, texts in _parsed(reported):
             by_mac.setdefault(mac, Addresses(name, texts))
     return by_mac
@@ -48,7 +54,7 @@ def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
 
 def _parsed(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
     for interface in reported.values():
-        # ARP has no prefix lengths, and libvirt returns 0.
+        # libvirt reports the prefix length 0 for an address from the ARP table.
         addresses = interface.get("addrs") or ()
         texts = tuple(
             f"{address['addr']}/{address['prefix']}" if address["prefix"] else address["addr"]
@@ -61,27 +67,33 @@ def _parsed(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
 def attach(
     handle: Any, domain: Domain, mac: str, model: str, *, config: bool, checksums: bool, mtu: int
 ) -> None:
-    """Attach a NIC of type ethernet, which is plugged where a topology declares it.
+    """Attach a NIC of type 'ethernet' to a domain.
 
-    checksums: the guest may offload them to the host. mtu: its network's MTU. Raises UserError.
+    The daemon connects the NIC to a bridge if a topology declares the NIC. `checksums` allows the VM to
+    offload checksums to the host. `mtu` is the MTU of the NIC's network. Raises UserError if the domain
+    already has the MAC address, or if the domain is stopped and `config` is false.
     """
     if any(interface.mac == mac for interface in domain.interfaces):
         raise UserError(
             f"domain '{domain.name}' already has a NIC with the MAC address {mac}",
             "choose another MAC address",
         )
-    off = "csum='off' gso='off' tso4='off' tso6='off' ecn='off' ufo='off'"
-    driver = "" if checksums or not model.startswith("virtio") else f"<driver><host {off}/></driver>"
-    size = f"<mtu size='{mtu}'/>" if mtu < DEFAULT_MTU else ""
+    no_offloads = "csum='off' gso='off' tso4='off' tso6='off' ecn='off' ufo='off'"
+    driver = "" if checksums or not model.startswith("virtio") else f"<driver><host {no_offloads}/></driver>"
+    mtu_element = f"<mtu size='{mtu}'/>" if mtu < DEFAULT_MTU else ""
     nic = (
         f"<interface type='ethernet'><mac address={quoteattr(mac)}/>"
-        f"<model type={quoteattr(model)}/>{driver}{size}</interface>"
+        f"<model type={quoteattr(model)}/>{driver}{mtu_element}</interface>"
     )
     handle.attachDeviceFlags(nic, _affect(domain, config))
 
 
 def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
-    """Request the guest to release a NIC, which is detached once it does. Raises NotFound, UserError."""
+    """Request that a NIC be detached. libvirt completes the request when the VM releases the NIC.
+
+    Raises NotFound if the domain has no such NIC, and UserError if the domain is stopped and `config` is
+    false.
+    """
     if all(interface.mac != mac for interface in domain.interfaces):
         raise NotFound(f"domain '{domain.name}' has no NIC with the MAC address {mac}", _listed(domain))
     flags = _affect(domain, config)
@@ -89,7 +101,8 @@ def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
         (libvirt.VIR_DOMAIN_AFFECT_LIVE, 0),
         (libvirt.VIR_DOMAIN_AFFECT_CONFIG, libvirt.VIR_DOMAIN_XML_INACTIVE),
     ):
-        # In the running domain and its configuration, the NIC's <source> may differ, or one may lack the NIC.
+        # The live XML and the persistent XML are handled separately, because the NIC may be missing from
+        # either document or have a different <source> in each.
         element = xml.nic(handle.XMLDesc(inactive), mac) if flags & flag else ""
         if element:
             handle.detachDeviceFlags(element, flag)
@@ -113,7 +126,10 @@ def _affect(domain: Domain, config: bool) -> int:
 
 
 def sole(domains: Sequence[Domain], name: str) -> Domain:
-    """The domain of this name or UUID. Raises NotFound, UserError where there are several."""
+    """Return the domain with the given name or UUID.
+
+    Raises NotFound if no domain matches, and UserError if several domains match.
+    """
     matches = [domain for domain in domains if name in (domain.name, domain.uuid)]
     if not matches:
         raise NotFound(f"there is no domain '{name}'", "to list the VMs, run: vswitchctl vm list")

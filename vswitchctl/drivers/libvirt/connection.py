@@ -1,7 +1,8 @@
-"""One connection to libvirt: reconnects after a loss, caches domains and networks until an event.
+"""Maintain a connection to libvirt, and cache libvirt's domains and networks.
 
-Threads of its own make every call, since a call blocks as long as libvirtd hangs, and one about a domain as
-long as that has a job (libvirt 11.0 and later). Callers get the cached state.
+Events from libvirt update the cache, and a lost connection is opened again. Callers read only the cache,
+while background threads make the libvirt calls. The reason is that any call blocks while libvirtd hangs.
+Since libvirt 11.0, a call about a domain also blocks while the domain has a job.
 """
 
 from __future__ import annotations
@@ -27,16 +28,22 @@ LOG = logging.getLogger(__name__)
 
 KEEPALIVE_SECONDS: Final = int(scaled(5))
 KEEPALIVE_COUNT: Final = 3
-"""Keepalive interval, and the number of unanswered probes until libvirtd counts as gone: virsh's defaults."""
+"""The keepalive interval, and the number of unanswered probes after which the connection is closed.
+
+The values are the defaults of virsh.
+"""
 
 FIRST_RETRY, LAST_RETRY = 0.25, 5.0
-"""Back-off in seconds until the next attempt to connect, doubled each time: a restart causes no event."""
+"""The first and the longest delay in seconds between attempts to connect to libvirt.
+
+The delay doubles after each attempt. Polling is necessary because no event announces a restart of libvirtd.
+"""
 
 _LEAVES: Final = (libvirt.VIR_DOMAIN_EVENT_SUSPENDED, libvirt.VIR_DOMAIN_EVENT_SUSPENDED_MIGRATED)
-"""Event and detail of a domain that is paused on the source host of its migration."""
+"""libvirt sends this event and detail code when it pauses a migrating domain on the source host."""
 
 _RUNS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
-"""Lifecycle events of a domain that runs on this host again: after a start, or a failed live migration."""
+"""These lifecycle events mean that a domain runs on this host, after a start or a failed migration."""
 
 _DOMAIN_EVENTS: Final = (
     libvirt.VIR_DOMAIN_EVENT_ID_DEVICE_ADDED,
@@ -47,7 +54,10 @@ _DOMAIN_EVENTS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class LibvirtState:
-    """The last known domains and networks, by UUID. silent: why libvirt does not answer, '' if it does."""
+    """The last known domains and networks of a libvirt connection, keyed by UUID.
+
+    `silent` is the reason why libvirt is unreachable, or an empty string while libvirt replies.
+    """
 
     domains: dict[str, Domain] = field(default_factory=dict)
     networks: dict[str, LibvirtNetwork] = field(default_factory=dict)
@@ -55,20 +65,23 @@ class LibvirtState:
 
 
 def returns(known: Domain | None, answer: Domain) -> bool:
-    """Whether a domain that is paused for its migration runs again, by this answer.
+    """Return whether `answer` reports a running domain that was paused for an outgoing migration.
 
-    One that was asked for before the pause says so, too: it counts only where no newer one is on its way.
+    A stale reply, requested before the pause, looks the same. The caller must therefore trust such a reply
+    only if no newer request for the domain is pending.
     """
     return known is not None and known.migration == "out" and answer.runs
 
 
 class Connection:
-    """Keeps the state of one URI in `told` until `close`. on_change is called, by its thread, on each change.
+    """A connection to one libvirt URI, which caches libvirt's state in the attribute `told`.
 
-    on_leaving: called at once where a domain pauses for its migration to another host; on_change follows when
-    libvirt has described it. paused: by name and UUID of a domain, the time.monotonic() of its last migration
-    to another host, and the downtime in ms. left: UUIDs of domains that were paused for such a migration, and
-    have not run here since.
+    The connection's thread calls `on_change` after each change. The thread calls `on_leaving` as soon as a
+    domain pauses for an outgoing migration, and calls `on_change` after it has read that domain again.
+
+    `paused` maps the name and the UUID of a domain to the monotonic time and the downtime in ms of the
+    domain's last outgoing migration. `left` has the UUIDs of the domains that paused for an outgoing
+    migration and have not run on this host since.
     """
 
     def __init__(
@@ -103,7 +116,7 @@ class Connection:
         self._thread.start()
 
     def close(self, timeout: float) -> None:
-        """End the thread; a call that libvirtd does not answer is abandoned after `timeout` seconds."""
+        """Stop the connection's thread, and wait at most `timeout` seconds for a pending libvirt call."""
         with self._wake:
             self._closing = True
             self._wake.notify_all()
@@ -115,21 +128,24 @@ class Connection:
         return self._connection
 
     def find(self, uuid: str) -> Any:
-        """libvirt's object of a domain, for calls in the caller's thread. Raises Unreachable."""
+        """Return libvirt's object for a domain, for use in the caller's thread.
+
+        Raises Unreachable if there is no connection to libvirt.
+        """
         connection = self._connection
         if connection is None:
             raise Unreachable(self.told.silent or f"vswitchctl is not connected to libvirt at {self.uri}")
         return connection.lookupByUUIDString(uuid)
 
     def look_again(self, uuids: Collection[str]) -> None:
-        """Schedule a read of these domains, and of newly started ones, for which there is no event yet."""
+        """Schedule a read of the given domains, and of started domains that no event has announced yet."""
         with self._wake:
             self._dirty.update(uuids)
             self._starting = True
             self._wake.notify_all()
 
     def ask_incoming(self, uuid: str) -> None:
-        """Find out whether a domain that starts comes from another host. Returns at once."""
+        """Check in the background whether a starting domain is migrating from another host."""
         with self._wake:
             if uuid in self._asked:
                 return
@@ -140,10 +156,15 @@ class Connection:
             threading.Thread(target=self._ask_all, name=f"incoming {self.uri}", daemon=True).start()
 
     def _ask_all(self) -> None:
-        """One by one: a call may last as long as a start, and `READERS` leave only one free."""
+        """Check the queued domains for incoming migrations, one domain at a time.
+
+        A check can block until the domain has started. libvirtd limits the concurrent requests of a client,
+        and the reader pool leaves room for only one more request.
+        """
         while True:
             with self._wake:
-                while self._to_ask and self._to_ask[0] not in self._asked:  # it has started meanwhile
+                # Skip the domains that have finished starting since they were queued.
+                while self._to_ask and self._to_ask[0] not in self._asked:
                     self._to_ask.popleft()
                 if not self._to_ask:
                     self._is_asking = False
@@ -153,11 +174,11 @@ class Connection:
 
     def _ask(self, uuid: str) -> None:
         try:
-            comes = is_incoming(self.find(uuid))
+            is_migrating_here = is_incoming(self.find(uuid))
         except (libvirt.libvirtError, Unreachable) as error:
             LOG.debug("cannot find out whether domain %s is migrating to this host: %s", uuid, error)
             return
-        if comes:
+        if is_migrating_here:
             with self._wake:
                 self._coming.add(uuid)
             self._mark(uuid)
@@ -169,25 +190,39 @@ class Connection:
         """
         with self._wake:
             self._refreshes += 1
-            wanted = self._refreshes
+            refresh_number = self._refreshes
             self._all |= uuids is None
             self._dirty.update(uuids or ())
             self._wake.notify_all()
-            self._wake.wait_for(lambda: self._refreshed >= wanted or self._connection is None, timeout)
+            self._wake.wait_for(
+                lambda: self._refreshed >= refresh_number or self._connection is None, timeout
+            )
 
-    # -- events, from libvirt's thread: no calls here ------------------------------------------------------
+    # The following event callbacks run in libvirt's event thread, and must not send requests to libvirtd.
 
     def _domain_event(self, _connection: Any, domain: Any, *_: Any) -> None:
         self._mark(domain.UUIDString())
 
     def _job_event(self, _connection: Any, domain: Any, stats: dict[str, Any], _opaque: Any) -> None:
-        """Record the downtime of a migration: the net value, since the clocks of hosts may differ."""
-        paused = stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME))
-        if paused is not None:
-            self.paused |= dict.fromkeys((domain.name(), domain.UUIDString()), (time.monotonic(), paused))
+        """Record the downtime of a completed migration.
+
+        libvirt's net downtime is preferred, because that value is not affected by clock differences between
+        the hosts.
+        """
+        downtime_ms = stats.get(
+            libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME)
+        )
+        if downtime_ms is not None:
+            self.paused |= dict.fromkeys(
+                (domain.name(), domain.UUIDString()), (time.monotonic(), downtime_ms)
+            )
 
     def _life_event(self, _connection: Any, domain: Any, event: int, detail: int, _: Any) -> None:
-        """Note a domain that is paused for its migration before it is read: the switch-over waits for it."""
+        """Handle a lifecycle event, and schedule a read of the domain.
+
+        A pause for an outgoing migration is recorded before that read, because the network cannot switch over
+        to the destination host until the pause is known.
+        """
         uuid = domain.UUIDString()
         with self._wake:
             if (event, detail) == _LEAVES:
@@ -222,12 +257,12 @@ class Connection:
             self._wake.notify_all()
 
     def _answer(self) -> None:
-        """Wake the thread; called by a reader after its answer."""
+        """Wake the connection's thread after a thread of the reader pool has finished a libvirt call."""
         with self._wake:
             self._answered = True
             self._wake.notify_all()
 
-    # -- the thread ----------------------------------------------------------------------------------------
+    # The following methods run in the connection's own thread.
 
     def _follow(self) -> None:
         while self._await_work():
@@ -238,7 +273,7 @@ class Connection:
         self._disconnect()
 
     def _await_work(self) -> bool:
-        """Wait until there is something to read, or the next attempt to connect is due; False at the end."""
+        """Wait until a read or a reconnection is due. Return False if the connection is being closed."""
         with self._wake:
             if self._connection is None:
                 self._wake.wait_for(lambda: self._closing, self._delay)
@@ -261,25 +296,27 @@ class Connection:
         if self._connection is None:
             self._connect()
         with self._wake:
-            everything, dirty, starting = self._all, self._dirty, self._starting
+            read_all, dirty, starting = self._all, self._dirty, self._starting
             self._all, self._dirty, self._starting = False, set(), False
             leaving, self._leaving = self._leaving, set()
-            self._answered, asked = False, self._refreshes
-        told = self._without(leaving)
-        has_left = told is not self.told
+            self._answered, refresh_number = False, self._refreshes
+        state = self._without(leaving)
+        has_left = state is not self.told
         if has_left:
-            self.told = told
+            self.told = state
             self._on_leaving()
-        if everything:
+        if read_all:
             names = {domain.UUIDString(): domain.name() for domain in self._connection.listAllDomains()}
             self._publish(replace(self._read(names, names), networks=self._networks()), is_new=has_left)
             with self._wake:
-                self._asked.intersection_update(names)  # events were lost with a former connection
+                # Forget domains that no longer exist, because their events may have been lost while
+                # disconnected.
+                self._asked.intersection_update(names)
                 self._coming.intersection_update(names)
         else:
             self._publish(self._read(dirty | self._begun() if starting else dirty, None), is_new=has_left)
         with self._wake:
-            self._refreshed = asked
+            self._refreshed = refresh_number
             self._wake.notify_all()
         self._delay = 0.0
 
@@ -335,60 +372,72 @@ class Connection:
             self._lost = ""
 
     def _publish(self, told: LibvirtState, *, is_new: bool = False) -> None:
-        """is_new: whether the last known state has not been published either."""
+        """Store a new libvirt state, and call `on_change` if the state has changed.
+
+        `is_new` forces the call, for a change that was stored earlier but not yet reported.
+        """
         if is_new or told != self.told:
             self.told = told
             self._on_change()
 
     def _without(self, leaving: Collection[str]) -> LibvirtState:
-        """The last known state, with these domains as paused for their migration if they were running."""
-        left = {
+        """Return the cached state, with the running domains in `leaving` marked as paused for migration."""
+        paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
             for uuid, domain in self.told.domains.items()
             if uuid in leaving and domain.runs
         }
-        return replace(self.told, domains={**self.told.domains, **left}) if left else self.told
-
-    # -- reading -------------------------------------------------------------------------------------------
+        return (
+            replace(self.told, domains={**self.told.domains, **paused_domains})
+            if paused_domains
+            else self.told
+        )
 
     def _read(self, uuids: Collection[str], there: Mapping[str, str] | None) -> LibvirtState:
-        """Read these domains. there: names of all existing ones by UUID, to drop others; None drops none."""
-        known = self.told.domains
-        domains = dict(known) if there is None else {uuid: known[uuid] for uuid in there if uuid in known}
+        """Read the domains in `uuids` from libvirt, and return the updated state.
+
+        `there` maps the UUIDs of all existing domains to their names. Cached domains that `there` does not
+        list are dropped, unless `there` is None.
+        """
+        cached = self.told.domains
+        domains = dict(cached) if there is None else {uuid: cached[uuid] for uuid in there if uuid in cached}
         if self._readers is None:
             return self.told
-        answers, pending = self._readers.read(uuids)
+        results, pending = self._readers.read(uuids)
         for uuid, name in (there or {}).items():
             if uuid in pending and uuid not in domains:
                 domains[uuid] = undescribed(self.uri, uuid, name)
-        for uuid, domain in answers.items():
+        for uuid, domain in results.items():
             if domain is None:
                 domains.pop(uuid, None)
             elif uuid not in pending or not returns(domains.get(uuid), domain):
                 domains[uuid] = domain
-        self._failing = frozenset(uuid for uuid, one in domains.items() if one.unread) - pending
+        self._failing = frozenset(uuid for uuid, domain in domains.items() if domain.unread) - pending
         return LibvirtState(domains, self.told.networks)
 
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
-        """Read one domain; called by a reader's thread."""
-        found = read_domain(connection, self.uri, uuid, self.told.domains.get(uuid), self._coming)
-        if found is None or not (found.starting or found.migration):  # a start that fails has no event
+        """Read one domain from libvirt. This method runs in a thread of the reader pool."""
+        domain = read_domain(connection, self.uri, uuid, self.told.domains.get(uuid), self._coming)
+        # libvirt sends no event if a domain fails to start, so the check for an incoming migration is reset
+        # here.
+        if domain is None or not (domain.starting or domain.migration):
             with self._wake:
                 self._asked.discard(uuid)
                 self._coming.discard(uuid)
-        return found
+        return domain
 
     def _begun(self) -> set[str]:
-        """UUIDs of the domains that have started since they were last read."""
+        """Return the UUIDs of the domains that have started since they were last read."""
         running = self._connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
         return {running_domain.UUIDString() for running_domain in running} - {
             domain.uuid for domain in self.told.domains.values() if domain.active
         }
 
     def _networks(self) -> dict[str, LibvirtNetwork]:
-        """The networks; the last known ones where they cannot be listed, since domains do not need them.
+        """Read libvirt's networks, or return the cached networks if libvirt cannot list them.
 
-        With modular daemons virtnetworkd serves them, and a host without libvirt networks need not run it.
+        Such a failure must not prevent reading the domains. With libvirt's modular daemons, virtnetworkd
+        serves the networks, and a host without libvirt networks need not run virtnetworkd.
         """
         try:
             return read_networks(self._connection, self.uri)

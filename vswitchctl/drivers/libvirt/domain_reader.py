@@ -1,4 +1,4 @@
-"""Read one domain or network from libvirt into the model: state, NICs, migration."""
+"""Read domains and networks from libvirt, and convert them to vswitchctl's model classes."""
 
 from __future__ import annotations
 
@@ -25,24 +25,27 @@ STATES: Final = {
     libvirt.VIR_DOMAIN_CRASHED: "crashed",
     libvirt.VIR_DOMAIN_PMSUSPENDED: "suspended by the guest",
 }
-"""Domain states, named as by virsh."""
+"""The display names of libvirt's domain states, modelled on the output of virsh."""
 
 _STARTING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
 
 _MIGRATING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
-"""State and reason of a domain that is paused for its migration, on both hosts."""
+"""Both the source and the destination host report this state and reason for a paused, migrating domain."""
 
 _LEFT: Final = frozenset(
     (libvirt.VIR_DOMAIN_PAUSED, reason)
     for reason in (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
 )
-"""State and reasons after post-copy has switched over: it runs on the destination host, or has failed."""
+"""The states and reasons that the source host reports after a migration has switched to post-copy.
+
+The domain then runs on the destination host, unless the post-copy phase has failed.
+"""
 
 _GONE: Final = frozenset({libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_NETWORK})
 
 
 def present(call: Callable[[], T]) -> T | None:
-    """The result of a call about a domain or network, None where that is gone."""
+    """Return the result of a libvirt call, or None if the domain or network no longer exists."""
     try:
         return call()
     except libvirt.libvirtError as error:
@@ -52,16 +55,19 @@ def present(call: Callable[[], T]) -> T | None:
 
 
 def is_incoming(domain: Any) -> bool:
-    """Whether a domain that starts comes from another host. Raises libvirtError.
+    """Return whether a starting domain is migrating from another host. Raises libvirtError.
 
-    libvirt announces that only once its QEMU runs, when little memory may be left to copy. Where it does
-    not come, this blocks until it has started (qemuDomainGetJobStatsInternal in src/qemu/qemu_driver.c).
+    libvirt announces an incoming migration only after QEMU has started, when most of the memory may already
+    be copied. For a domain that is not migrating, this function blocks until the domain has started
+    (qemuDomainGetJobStatsInternal in src/qemu/qemu_driver.c).
     """
     try:
         domain.jobInfo()
     except libvirt.libvirtError as error:
         if error.get_error_code() == libvirt.VIR_ERR_OPERATION_UNSUPPORTED:
-            return True  # only the source host has the progress
+            # libvirt refuses the query for an incoming migration, because only the source host knows the
+            # progress.
+            return True
         raise
     return False
 
@@ -69,12 +75,13 @@ def is_incoming(domain: Any) -> bool:
 def read_domain(
     connection: Any, uri: str, uuid: str, former: Domain | None, coming: Collection[str] = ()
 ) -> Domain | None:
-    """A domain by its UUID, None where it is gone. former: its last known state.
+    """Read the domain with the given UUID, or return None if the domain no longer exists.
 
-    coming: UUIDs of those that are known to start as they come from another host: see `is_incoming`.
+    `former` is the domain's last known state. `coming` has the UUIDs of the starting domains that are known
+    to be migrating to this host.
 
-    One that libvirt cannot describe is `unread`, and keeps its last known state. Raises libvirtError only
-    where the connection fails.
+    If libvirt cannot describe the domain, the result is the last known state with `unread` set. Raises
+    libvirtError only if the connection fails.
     """
     domain: Any = present(partial(connection.lookupByUUIDString, uuid))
     if domain is None:
@@ -84,12 +91,12 @@ def read_domain(
     except libvirt.libvirtError as error:
         if not connection.isAlive():
             raise
-        known = former or undescribed(uri, uuid, domain.name())
-        return replace(known, problem=f"cannot read the domain from libvirt: {error}", unread=True)
+        last_state = former or undescribed(uri, uuid, domain.name())
+        return replace(last_state, problem=f"cannot read the domain from libvirt: {error}", unread=True)
 
 
 def undescribed(uri: str, uuid: str, name: str) -> Domain:
-    """A placeholder for a domain that libvirt has not described yet."""
+    """Return a placeholder for a domain whose details libvirt has not returned yet."""
     return Domain(
         uri,
         name,
@@ -115,18 +122,19 @@ def _domain(domain: Any, uri: str, former: Domain | None, *, comes: bool) -> Dom
 
 
 def _migration(domain: Any, state: int, reason: int, former: Domain | None) -> Literal["", "in", "out"]:
-    """The direction of a migration for which the domain is paused, else ''."""
+    """Return 'in' or 'out' if the domain is paused for a migration, and '' otherwise."""
     if (state, reason) != _MIGRATING:
         return "out" if (state, reason) in _LEFT else ""
     if former is not None and (former.runs or former.migration):
-        return former.migration or "out"  # its QEMU is busy with the migration, and would not answer
+        # The direction follows from the previous state, because QEMU is too busy with the migration to reply.
+        return former.migration or "out"
     return "in" if is_incoming(domain) else "out"
 
 
 def read_networks(connection: Any, uri: str) -> dict[str, LibvirtNetwork]:
-    """The networks by UUID. Raises libvirtError."""
-    found = (present(partial(_network, handle, uri)) for handle in connection.listAllNetworks())
-    return {network.uuid: network for network in found if network is not None}
+    """Return libvirt's networks, keyed by UUID. Raises libvirtError."""
+    networks = (present(partial(_network, handle, uri)) for handle in connection.listAllNetworks())
+    return {network.uuid: network for network in networks if network is not None}
 
 
 def _network(network: Any, uri: str) -> LibvirtNetwork:
@@ -137,11 +145,13 @@ def _network(network: Any, uri: str) -> LibvirtNetwork:
     )  # fmt: skip
     if not is_ours(observed.uuid):
         return observed
-    # The live XML keeps the MTU with which the network started, and virNetworkUpdate cannot change it.
+    # The MTU is read from the persistent XML. The live XML keeps the MTU with which the network started, and
+    # virNetworkUpdate cannot change that value.
     try:
         definition = xml.network(network.XMLDesc(libvirt.VIR_NETWORK_XML_INACTIVE))
     except libvirt.libvirtError as error:
         if error.get_error_code() != libvirt.VIR_ERR_INVALID_ARG:
             raise
-        definition = parsed  # Some drivers, such as libvirt's test driver, do not support the flag.
+        # Some drivers, such as libvirt's test driver, do not support VIR_NETWORK_XML_INACTIVE.
+        definition = parsed
     return replace(observed, mtu=definition.mtu, autostart=bool(network.autostart()))

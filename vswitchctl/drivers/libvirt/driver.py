@@ -1,4 +1,4 @@
-"""The libvirt driver: merges the cached state of all connections, without waiting for a libvirtd."""
+"""The libvirt driver, which merges the cached state of all connections without waiting for libvirtd."""
 
 from __future__ import annotations
 
@@ -28,13 +28,16 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 CLOSE_SECONDS: Final = scaled(5.0)
-"""Timeout for a running call to end."""
+"""When a connection is closed, the driver waits this many seconds for a pending libvirt call."""
 
 REFRESH_SECONDS: Final = 2.0
-"""Timeout of `refresh`, after which the last known state is used."""
+"""`refresh` waits this many seconds for libvirt. After that, callers get the cached state."""
 
 AGENTS: Final = 16
-"""Maximum number of concurrent guest agent queries: fewer than libvirtd's threads (max_workers, 20)."""
+"""The maximum number of concurrent guest agent queries.
+
+The limit is below the number of libvirtd's worker threads (max_workers, 20).
+"""
 
 
 @contextmanager
@@ -47,12 +50,14 @@ def _refusals(domain: Domain) -> Iterator[None]:
 
 
 class LibvirtDriver:
-    """Domains and networks of these URIs, e.g. 'qemu:///system'. Changes them only on a user's request.
+    """Tracks the domains and networks of libvirt URIs such as 'qemu:///system'.
 
-    on_change is called, by a thread of the driver, whenever the result of `read` changes. A libvirtd may be
-    absent or restart at any time: its URI is `silent` meanwhile, and its last known state is kept.
-    on_leaving is called before it where a domain pauses for its migration to another host: what hands it over
-    is not to wait for all else that follows a change.
+    The driver changes domains and networks only at a user's request. libvirtd may stop or restart at any
+    time. Meanwhile, `read` lists the URI in `silent` and returns the last known state.
+
+    A thread of the driver calls `on_change` whenever the result of `read` changes. If a domain pauses for an
+    outgoing migration, the thread calls `on_leaving` first, so that the handover to the destination host does
+    not wait for other work.
     """
 
     def __init__(
@@ -70,12 +75,15 @@ class LibvirtDriver:
         self.liveness = LivenessCheck(self._connections)
 
     def read(self) -> ObservedDomains:
-        """The observed domains; the same object as last time if nothing changed. Never blocks or raises."""
+        """Return the cached domains and networks, without blocking or raising an error.
+
+        If nothing has changed, the result is the same object as in the previous call.
+        """
         states = tuple(connection.told for connection in self._connections)
         with self._lock:
-            # Compared by identity: each change creates another object.
+            # The states can be compared by identity, because each change creates a new state object.
             if len(states) != len(self._kept[0]) or any(
-                a is not b for a, b in zip(states, self._kept[0], strict=True)
+                state is not cached_state for state, cached_state in zip(states, self._kept[0], strict=True)
             ):
                 self._kept = (states, self._assemble(states))
             return self._kept[1]
@@ -90,19 +98,22 @@ class LibvirtDriver:
 
     @property
     def uris(self) -> tuple[str, ...]:
-        """The libvirts that are followed."""
+        """Return the URIs of the libvirt connections."""
         return tuple(connection.uri for connection in self._connections)
 
     def look_again(self, uuids: AbstractSet[str]) -> None:
-        """Read these domains, and newly started ones, soon: the kernel's TAPs contradict libvirt's events.
+        """Schedule a background read of the given domains and of newly started domains.
 
-        Does not block.
+        Call this method if the TAP devices in the kernel do not match the state that libvirt has reported.
         """
         for connection in self._connections:
             connection.look_again(uuids & connection.told.domains.keys())
 
     def ask_incoming(self, domain: Domain) -> None:
-        """Have `read` report early that a domain which starts comes from another host. Does not block."""
+        """Check in the background whether a starting domain is migrating from another host.
+
+        `read` can then report the migration before libvirt announces it.
+        """
         self._connection(domain).ask_incoming(domain.uuid)
 
     def refresh(self, uuids: AbstractSet[str] | None = None, timeout: float = REFRESH_SECONDS) -> None:
@@ -110,16 +121,16 @@ class LibvirtDriver:
 
         Without `uuids`, read everything. The call blocks for at most `timeout` seconds.
         """
-        until = time.monotonic() + timeout
+        deadline = time.monotonic() + timeout
         for connection in self._connections:
             own_uuids = None if uuids is None else uuids & connection.told.domains.keys()
             if own_uuids is None or own_uuids:
-                connection.refresh(max(0.0, until - time.monotonic()), own_uuids)
+                connection.refresh(max(0.0, deadline - time.monotonic()), own_uuids)
 
-    # -- calls in the caller's thread, which may block for as long as libvirtd does ------------------------
+    # The following methods call libvirt in the caller's thread, and may block while libvirtd hangs.
 
     def addresses(self) -> dict[VifKey, Addresses]:
-        """IP addresses of the NICs of running domains, as far as known.
+        """Return the IP addresses that libvirt knows for the NICs of running domains.
 
         libvirt waits five seconds for a guest agent that hangs (VIR_DOMAIN_QEMU_AGENT_COMMAND_DEFAULT).
         """
@@ -135,75 +146,85 @@ class LibvirtDriver:
         }
 
     def _addresses(self, domain: Domain) -> Mapping[str, Addresses]:
-        """Addresses of a domain by MAC address."""
+        """Return the IP addresses of a domain, keyed by MAC address."""
         try:
-            if domain.agent:  # libvirt refuses agent queries on read-only connections
-                with calls.writable(domain) as own:
-                    return calls.addresses(own, agent=True)
+            if domain.agent:  # libvirt refuses guest agent queries on read-only connections.
+                with calls.writable(domain) as handle:
+                    return calls.addresses(handle, agent=True)
             return calls.addresses(self._connection(domain).find(domain.uuid), agent=False)
         except (libvirt.libvirtError, Unreachable) as error:
             LOG.debug("cannot read the IP addresses of domain %s: %s", domain.name, error)
             return {}
 
     def attach(self, name: str, mac: str, model: str, *, config: bool, checksums: bool, mtu: int) -> None:
-        """Attach a NIC of type ethernet to the domain of this name or UUID: see `calls.attach`.
+        """Attach a NIC of type 'ethernet' to the domain with the given name or UUID.
 
-        Raises NotFound, UserError, Unreachable.
+        `calls.attach` describes the arguments. Raises NotFound, UserError or Unreachable.
         """
         domain = calls.sole(self.read().domains, name)
         with _refusals(domain), calls.writable(domain) as handle:
             calls.attach(handle, domain, mac, model, config=config, checksums=checksums, mtu=mtu)
 
     def detach(self, name: str, mac: str, *, config: bool) -> None:
-        """Detach a NIC from the domain of this name or UUID: see `calls.detach`. Raises as `attach`."""
+        """Detach a NIC from the domain with the given name or UUID.
+
+        Raises NotFound, UserError or Unreachable.
+        """
         domain = calls.sole(self.read().domains, name)
         with _refusals(domain), calls.writable(domain) as handle:
             calls.detach(handle, domain, mac, config=config)
 
     def define_network(self, uri: str, network: OwnNetwork) -> None:
-        """Define a network of ours: see `own_networks.define`. Raises Conflict, UserError."""
+        """Define and start a libvirt network that vswitchctl manages. Raises Conflict or UserError."""
         define(uri, network)
 
     def remove_networks(self, uri: str, uuids: Collection[str]) -> None:
-        """Remove networks of ours. Raises UserError."""
+        """Delete the given libvirt networks if vswitchctl created them. Raises UserError."""
         remove(uri, uuids)
 
     def migrate(self, name: str, uri: str, request: MigrationRequest) -> Generator[MigrationProgress]:
-        """Migrate the domain of this name or UUID: see `migrate.migrate`. Raises as `attach`."""
+        """Migrate the domain with the given name or UUID to `uri`, and yield the progress.
+
+        See `migrate.migrate` for details. Raises NotFound, UserError or Unreachable.
+        """
         domain = calls.sole(self.read().domains, name)
         with _refusals(domain), calls.writable(domain) as handle:
             try:
                 yield from migrate(handle, uri, request)
-            finally:  # there is no event for a domain that its migration undefines
+            finally:  # libvirt sends no event when a migration undefines the domain.
                 self._connection(domain).look_again((domain.uuid,))
 
     def abort(self, name: str) -> None:
-        """Abort the migration of the domain of this name or UUID: see `migrate.abort`. Raises as `attach`."""
+        """Abort the migration of the domain with the given name or UUID.
+
+        Raises NotFound, UserError or Unreachable.
+        """
         domain = calls.sole(self.read().domains, name)
         with _refusals(domain), calls.writable(domain) as handle:
             abort(handle)
 
     @property
     def transport(self) -> Transport:
-        """How libvirts of other hosts reach this one, '' where they do not."""
+        """Return how other hosts can connect to this host's libvirt: 'tls', 'tcp', or '' for not at all."""
         return transport()
 
     def paused(self, name: str, since: float) -> int | None:
-        """Downtime in ms of the domain's last migration away from this host. Does not block.
+        """Return the downtime in ms of the domain's last outgoing migration, without blocking.
 
-        since: by time.monotonic(); None where it has not left since then, or libvirt has not reported it yet.
+        `since` is a value of `time.monotonic`. Return None if libvirt has reported no such migration since
+        that time.
         """
-        times = (connection.paused.get(name) for connection in self._connections)
-        return next((moment[1] for moment in times if moment is not None and moment[0] >= since), None)
+        records = (connection.paused.get(name) for connection in self._connections)
+        return next((record[1] for record in records if record is not None and record[0] >= since), None)
 
     def has_left(self, uuid: str) -> bool:
-        """Whether a domain last stopped here for a live migration to another host. Does not block."""
+        """Return whether a domain paused for an outgoing migration and has not run on this host since."""
         return any(uuid in connection.left for connection in self._connections)
 
     def _connection(self, domain: Domain) -> Connection:
         return next(connection for connection in self._connections if connection.uri == domain.uri)
 
     def close(self) -> None:
-        """End every connection and its thread."""
+        """Close all libvirt connections and stop their threads."""
         for connection in self._connections:
             connection.close(CLOSE_SECONDS)

@@ -1,4 +1,4 @@
-"""libvirt's event loop: one thread of the process, for all connections."""
+"""Run libvirt's event loop in one thread, which serves all connections of the process."""
 
 from __future__ import annotations
 
@@ -14,11 +14,12 @@ _thread: threading.Thread | None = None
 
 
 def ensure_running() -> None:
-    """Start the loop if it does not run. It has to run before the first connection is opened.
+    """Start libvirt's event loop unless it is already running.
 
-    It never ends: an implementation cannot be unregistered from libvirt, and an idle one costs nothing.
+    Call this function before opening the first connection. The loop never stops, because libvirt cannot
+    unregister an event loop and an idle loop costs nothing.
     """
-    global _thread  # noqa: PLW0603 - libvirt's registration is the process's, too
+    global _thread  # noqa: PLW0603 - libvirt has one event loop for the whole process.
     with _lock:
         if _thread is None:
             libvirt.registerErrorHandler(_said, None)
@@ -28,7 +29,10 @@ def ensure_running() -> None:
 
 
 def _said(_context: object, error: tuple[object, ...]) -> None:
-    """Log errors, which libvirt would print to the terminal; they are raised as exceptions, too."""
+    """Log an error that libvirt would otherwise print to the terminal.
+
+    libvirt also raises each such error as an exception.
+    """
     LOG.debug("libvirt: %s", error[2] if len(error) > 2 else error)
 
 

@@ -34,7 +34,10 @@ class Lease(NamedTuple):
 
 
 def write_leases(network: LibvirtNetwork, leases: Sequence[Lease]) -> None:
-    """Replace the leases of a network, if it is ours and in this host's system libvirt. Raises OSError."""
+    """Replace the DHCP leases that libvirt reports for a network. Raises OSError.
+
+    The function does nothing unless vswitchctl created the network in this host's system libvirt.
+    """
     uri = urlsplit(network.uri)
     if not is_ours(network.uuid) or uri.hostname or uri.path != "/system" or "/" in network.bridge:
         return
@@ -47,7 +50,8 @@ def write_leases(network: LibvirtNetwork, leases: Sequence[Lease]) -> None:
     with suppress(FileNotFoundError):
         if file.read_bytes() == content:
             return
-    # The NSS module reads every *.status file in the processes of all users, and fails if it cannot.
+    # The file must be readable by all users. libvirt's NSS module runs in the processes of any user, and
+    # fails if it cannot read every *.status file.
     with suppress(FileExistsError):
         DIRECTORY.mkdir()
         DIRECTORY.chmod(0o755)

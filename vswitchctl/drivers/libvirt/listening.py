@@ -1,4 +1,4 @@
-"""Detect the transport (TLS or TCP) for migrations to this host, by libvirt's listening ports."""
+"""Detect from libvirt's listening ports whether migrations to this host can use TLS or TCP."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from pyroute2.netlink.diag import DiagSocket
 from vswitchctl.model.state.domains import Transport
 
 PORTS: Final[tuple[tuple[int, Transport], ...]] = ((16514, "tls"), (16509, "tcp"))
-"""libvirt's ports (src/remote/remote_driver.h), the preferred one first."""
+"""The TCP ports of libvirt's transports, in order of preference (src/remote/remote_driver.h)."""
 
 _LISTEN: Final = 1 << 10
-"""The state TCP_LISTEN (include/net/tcp_states.h) as a bit."""
+"""The bit mask that selects sockets in the state TCP_LISTEN (include/net/tcp_states.h)."""
 
 
 def transport() -> Transport:
-    """The transport in 'qemu+tls://', '' if libvirt accepts no remote connections."""
+    """Return 'tls' or 'tcp' for a URI such as 'qemu+tls://', or '' if libvirt accepts no remote clients."""
     listening = set(_ports())
     return next((name for port, name in PORTS if port in listening), "")
 
 
 def _ports() -> Iterator[int]:
-    """TCP ports that listen on other addresses than loopback."""
+    """Yield the port of each listening TCP socket that is not bound to a loopback address."""
     with DiagSocket() as diag:
         diag.bind()
         for family in (socket.AF_INET, socket.AF_INET6):

@@ -13,7 +13,10 @@ from vswitchctl.plurals import counted
 
 
 class LivenessCheck:
-    """Keeps at most one call pending for each connection. Only one thread may use it at a time."""
+    """Checks whether libvirtd replies, with at most one pending call for each connection.
+
+    The class is not thread-safe.
+    """
 
     def __init__(self, connections: Iterable[Connection]) -> None:
         self._connections = tuple(connections)
@@ -40,7 +43,8 @@ def _call(connection: Connection, result: Future[str]) -> None:
         )
         return
     try:
-        # This call has a high priority, so busy workers do not delay it (src/remote/remote_protocol.x).
+        # getLibVersion is a high-priority call, so libvirtd replies even if its worker threads are busy
+        # (src/remote/remote_protocol.x).
         handle.getLibVersion()
     except libvirt.libvirtError as error:
         result.set_result(str(error))

@@ -1,8 +1,8 @@
-"""Live and cold migration of a domain by libvirt, with progress, post-copy and abort.
+"""Run live and cold migrations through libvirt, with support for progress, post-copy and abort.
 
-libvirt's own "undefine source" deletes the state of an emulated TPM, which an offline migration has not
-copied (qemuDomainRemoveInactive in its src/qemu/qemu_domain.c). So after a cold migration this module
-undefines the domain on the source host, and keeps every file.
+libvirt's "undefine source" flag deletes the state of an emulated TPM, although a cold migration does not copy
+that state (qemuDomainRemoveInactive in src/qemu/qemu_domain.c). After a cold migration, this module therefore
+undefines the source domain itself and keeps all files.
 """
 
 from __future__ import annotations
@@ -20,23 +20,26 @@ from vswitchctl.errors import Aborted, UserError
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 
 PROGRESS_SECONDS: Final = 0.25
-"""Interval of progress queries: libvirt has no event for that."""
+"""The migration's progress is polled at this interval in seconds, because libvirt has no progress event."""
 
 _FLAGS: Final = libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST
 
 _HALF: Final = (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
-"""Reasons of a paused domain that runs on the destination host, with part of its memory here (post-copy)."""
+"""The reasons with which libvirt pauses the source domain during a post-copy migration.
+
+The VM then runs on the destination host, while part of its memory is still on the source host.
+"""
 
 
 class _Destination:
-    """The destination's libvirt, connected at the first call, since most migrations do not need it."""
+    """A libvirt connection to the destination host, opened on first use because few migrations need it."""
 
     def __init__(self, uri: str) -> None:
         self._uri = uri
         self._connection: Any = None
 
     def __call__(self) -> Any:
-        """Raises libvirtError."""
+        """Return the connection to the destination host, and open it if necessary. Raises libvirtError."""
         if self._connection is None:
             self._connection = libvirt.open(self._uri)
         return self._connection
@@ -47,22 +50,25 @@ class _Destination:
 
 
 def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[MigrationProgress]:
-    """Migrate a domain, given as libvirt's object; if it does not run, only its definition (cold migration).
+    """Migrate a libvirt domain to `uri`, and yield the progress.
 
-    Closing the generator before the end aborts the migration, unless post-copy has switched over: then it
-    waits for the end. Raises UserError with libvirt's own reason, or for local state that the domain would
-    lose and the request does not accept; Aborted after `abort`.
+    If the domain is not running, only its definition is moved (cold migration). Closing the generator early
+    aborts the migration. After the switch to post-copy, closing the generator waits for the migration to
+    finish instead.
+
+    Raises UserError if libvirt fails, or if the domain would lose local state that `request.leave` does not
+    list. Raises Aborted if the migration is aborted.
     """
     name, uuid, running = domain.name(), domain.UUIDString(), bool(domain.isActive())
     with closing(_Destination(uri)) as destination:
         belongings = left_behind(domain, destination)
         refuse(name, belongings, request.leave)
         autostart = bool(domain.autostart())
-        last = MigrationProgress(phase="starting")
+        progress = MigrationProgress(phase="starting")
         try:
-            for last in _move(domain, uri, request, running=running):
-                if last.phase != "done":
-                    yield last
+            for progress in _move(domain, uri, request, running=running):
+                if progress.phase != "done":
+                    yield progress
         except Aborted:
             raise
         except UserError:
@@ -71,20 +77,21 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
         notes = [] if running else undefine(domain, name, belongings)
         if autostart:
             notes += _start_at_boot(destination, name, uuid)
-        yield last.model_copy(update={"notes": tuple(notes)})
+        yield progress.model_copy(update={"notes": tuple(notes)})
 
 
 def _refuse_namesake(destination: _Destination, uri: str, name: str, uuid: str) -> None:
-    """Raise UserError where the migration failed because the destination has another domain of this name."""
+    """Raise UserError if the destination host already has a different domain with the same name."""
     try:
-        other = destination().lookupByName(name)
-    except libvirt.libvirtError:  # there is none, or the migration's own error has the reason
+        existing_domain = destination().lookupByName(name)
+    # The destination has no domain with this name, or the migration's own error already explains the failure.
+    except libvirt.libvirtError:
         return
-    if other.UUIDString() != uuid:
+    if existing_domain.UUIDString() != uuid:
         raise UserError(
             (
                 f"the destination {uri} already has a different domain named '{name}' (state: "
-                f"{'running' if other.isActive() else 'shut off'})"
+                f"{'running' if existing_domain.isActive() else 'shut off'})"
             ),
             (
                 "rename one of the two domains. If the domain on the destination is an old copy, delete "
@@ -94,9 +101,10 @@ def _refuse_namesake(destination: _Destination, uri: str, name: str, uuid: str) 
 
 
 def undefine(domain: Any, name: str, belongings: tuple[Left, ...]) -> list[str]:
-    """Undefine the domain on this host, and keep its files. Returns notes for the user."""
+    """Undefine the domain on this host without deleting its files, and return notes for the user."""
     flags = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM
-    # Else libvirt deletes the state, on storage that the destination shares, too: qemuTPMEmulatorCleanupHost.
+    # Without KEEP_TPM, libvirt deletes the TPM state even on storage that the destination host shares
+    # (qemuTPMEmulatorCleanupHost).
     if has_emulated_tpm(domain):
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM
     if any(item.kind == "checkpoints" for item in belongings):
@@ -118,7 +126,10 @@ def undefine(domain: Any, name: str, belongings: tuple[Left, ...]) -> list[str]:
 
 
 def _start_at_boot(destination: _Destination, name: str, uuid: str) -> list[str]:
-    """Set autostart on the destination, since the XML does not have it. Returns notes for the user."""
+    """Enable autostart for the domain on the destination host, and return notes for the user.
+
+    A migration does not transfer the autostart setting, because the setting is not part of the XML.
+    """
     try:
         destination().lookupByUUIDString(uuid).setAutostart(1)
     except libvirt.libvirtError as error:
@@ -142,19 +153,19 @@ def _move(domain: Any, uri: str, request: MigrationRequest, *, running: bool) ->
             failure.append(error)
 
     memory = domain.maxMemory() * 1024 if running else 0
-    began = time.monotonic()
-    moving = threading.Thread(target=move, name="migration", daemon=True)
-    moving.start()
-    last = MigrationProgress(phase="starting")
+    started_at = time.monotonic()
+    thread = threading.Thread(target=move, name="migration", daemon=True)
+    thread.start()
+    progress = MigrationProgress(phase="starting")
     try:
-        while moving.is_alive():
-            last = _look(domain, last, began, request)
-            yield last
-            moving.join(PROGRESS_SECONDS)
+        while thread.is_alive():
+            progress = _look(domain, progress, started_at, request)
+            yield progress
+            thread.join(PROGRESS_SECONDS)
     finally:
-        if moving.is_alive():
+        if thread.is_alive():
             abort(domain)
-            moving.join()
+            thread.join()
     if failure and running and _is_half(domain):
         raise UserError(
             (
@@ -170,13 +181,19 @@ def _move(domain: Any, uri: str, request: MigrationRequest, *, running: bool) ->
         raise Aborted("the migration was aborted", "the VM stays on the source host")
     if failure:
         raise UserError(f"libvirt could not migrate the VM: {failure[0]}", "the VM stays on the source host")
-    # The last downtime was an estimate, not the result. A short migration may end between two queries.
-    end = {"phase": "done", "remaining": 0, "downtime_ms": None, "seconds": time.monotonic() - began}
-    yield last.model_copy(update=end | {"total": last.total or memory})
+    # The last polled downtime is only an estimate, so the final report omits it. The total defaults to the
+    # VM's memory size, because a short migration may finish between two polls.
+    final_values = {
+        "phase": "done",
+        "remaining": 0,
+        "downtime_ms": None,
+        "seconds": time.monotonic() - started_at,
+    }
+    yield progress.model_copy(update=final_values | {"total": progress.total or memory})
 
 
 def _is_half(domain: Any) -> bool:
-    """Whether a failed post-copy left the domain's memory split between both hosts."""
+    """Return whether a failed post-copy migration left the domain's memory split between two hosts."""
     try:
         state, reason = domain.state()
     except libvirt.libvirtError:
@@ -185,10 +202,10 @@ def _is_half(domain: Any) -> bool:
 
 
 def resume_command(name: str, uri: str, request: MigrationRequest) -> str:
-    """The command that resumes a broken post-copy migration, with libvirt 8.5 and later.
+    """Return the virsh command that resumes an interrupted post-copy migration (libvirt 8.5 and later).
 
-    It fails while the destination's QEMU itself waits for a missing page, as its monitor hangs then
-    (https://gitlab.com/qemu-project/qemu/-/issues/1052).
+    The command fails while QEMU on the destination host is itself waiting for a missing memory page, because
+    QEMU's monitor then hangs (https://gitlab.com/qemu-project/qemu/-/issues/1052).
     """
     options = (" --tls" if request.tls else "") + (
         f" --migrateuri {request.transfer}" if request.transfer else ""
@@ -206,10 +223,12 @@ def _look(domain: Any, last: MigrationProgress, began: float, request: Migration
         if request.post_copy and last.phase == "copying" and stats.get("memory_iteration", 0) > 1:
             domain.migrateStartPostCopy()
             last = last.model_copy(update={"phase": "post-copy"})
-    except libvirt.libvirtError:  # it is over, or gone
+    except libvirt.libvirtError:  # The migration has finished, or the domain no longer exists.
         return last
     seconds = time.monotonic() - began
-    if not stats.get("memory_total"):  # it has not begun, or libvirt's job is over and its call is not
+    # libvirt has no statistics before copying begins, or after the job ends while the migration call is still
+    # returning.
+    if not stats.get("memory_total"):
         return last.model_copy(update={"seconds": seconds})
     return MigrationProgress(
         phase="copying" if last.phase == "starting" else last.phase,
@@ -221,10 +240,11 @@ def _look(domain: Any, last: MigrationProgress, began: float, request: Migration
 
 
 def abort(domain: Any) -> None:
-    """Abort the migration of a domain, which then fails for its caller."""
+    """Abort the migration of a domain, which causes the running `migrate` call to fail."""
     try:
         domain.abortJob()
-    except libvirt.libvirtError:  # it has just ended, or post-copy has switched over
+    # The migration has just finished, or has switched to post-copy and can no longer be aborted.
+    except libvirt.libvirtError:
         return
 
 
@@ -245,7 +265,7 @@ def _parameters(request: MigrationRequest) -> dict[str, Any]:
     parameters = {
         libvirt.VIR_MIGRATE_PARAM_URI: request.transfer,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: request.bandwidth,
-        # The rate limit of post-copy, which is unlimited by default.
+        # The post-copy phase has its own bandwidth limit, and is unlimited by default.
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH_POSTCOPY: request.bandwidth if request.post_copy else None,
     }
     return {name: value for name, value in parameters.items() if value is not None}

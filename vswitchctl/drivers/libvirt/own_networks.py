@@ -1,8 +1,9 @@
-"""Networks that vswitchctl defines in libvirt, so that domains can name them.
+"""Define the libvirt networks through which domains refer to the networks of vswitchctl.
 
-Each is a Linux bridge that libvirt itself makes whenever it starts, and which leads nowhere: an "isolated"
-network without an address, so libvirt starts no dnsmasq for it. Its ports are isolated from one another, so a
-guest has no network until its TAP is plugged. libvirt's "Network XML format" has the elements.
+Each libvirt network is an unconnected Linux bridge that libvirt creates at every start. The network is
+"isolated" and has no IP address, so libvirt starts no dnsmasq for it. The bridge ports are also isolated from
+each other, so a VM has no connectivity until the daemon connects the VM's TAP device to Open vSwitch.
+libvirt's "Network XML format" describes the XML elements.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from vswitchctl.model.state.members import DEFAULT_GROUP, OwnNetwork, is_ours
 
 
 def network_xml(network: OwnNetwork) -> str:
-    """Its definition."""
+    """Return the XML that defines the network in libvirt."""
     groups = "".join(map(_portgroup, network.portgroups))
     return (
         f"<network><name>{escape(network.name)}</name><uuid>{network.uuid}</uuid>"
@@ -35,16 +36,19 @@ def _portgroup(name: str) -> str:
 
 
 def define(uri: str, network: OwnNetwork) -> None:
-    """Define, autostart and start a network, or change its port groups.
+    """Define and start a libvirt network with autostart, or update a running network's port groups.
 
-    Raises Conflict where another one has its name, UserError where libvirt refuses it.
+    Raises Conflict if the name belongs to a network that vswitchctl did not create, and UserError if libvirt
+    refuses the change.
     """
     with _writable(uri, network.name) as connection:
-        there = {one.name(): one for one in connection.listAllNetworks()}.get(network.name)
-        if there is not None and not is_ours(there.UUIDString()):
+        existing = {candidate.name(): candidate for candidate in connection.listAllNetworks()}.get(
+            network.name
+        )
+        if existing is not None and not is_ours(existing.UUIDString()):
             raise foreign(network.name)
-        if there is not None and there.UUIDString() != network.uuid:
-            _remove(there)
+        if existing is not None and existing.UUIDString() != network.uuid:
+            _remove(existing)
         handle = connection.networkDefineXML(network_xml(network))
         handle.setAutostart(1)
         if handle.isActive():
@@ -54,7 +58,7 @@ def define(uri: str, network: OwnNetwork) -> None:
 
 
 def foreign(name: str) -> Conflict:
-    """The error where a foreign network has the name already."""
+    """Return the error for a name conflict with a libvirt network that vswitchctl did not create."""
     return Conflict(
         f"libvirt already has a network '{name}' that vswitchctl did not create",
         (
@@ -65,7 +69,7 @@ def foreign(name: str) -> Conflict:
 
 
 def remove(uri: str, uuids: Collection[str]) -> None:
-    """Remove networks of ours. Raises UserError where libvirt refuses it."""
+    """Delete the given libvirt networks if vswitchctl created them. Raises UserError if libvirt refuses."""
     with _writable(uri, "") as connection:
         for network in connection.listAllNetworks():
             if network.UUIDString() in uuids and is_ours(network.UUIDString()):
@@ -80,19 +84,19 @@ def _remove(network: Any) -> None:
 
 
 def _update_groups(handle: Any, network: OwnNetwork) -> None:
-    """Change the port groups of a network that runs: its definition is of its next start."""
-    there = set(xml.network(handle.XMLDesc(0)).portgroups)
+    """Update the port groups of a running network, because a new definition applies only after a restart."""
+    current_groups = set(xml.network(handle.XMLDesc(0)).portgroups)
     section, live = libvirt.VIR_NETWORK_SECTION_PORTGROUP, libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
-    for name in sorted(there.symmetric_difference(network.portgroups)):
+    for name in sorted(current_groups.symmetric_difference(network.portgroups)):
         command = libvirt.VIR_NETWORK_UPDATE_COMMAND_DELETE
-        if name not in there:
+        if name not in current_groups:
             command = libvirt.VIR_NETWORK_UPDATE_COMMAND_ADD_LAST
         handle.update(command, section, -1, _portgroup(name), live)
 
 
 @contextmanager
 def _writable(uri: str, name: str) -> Iterator[Any]:
-    """A temporary connection: the permanent one is read-only."""
+    """Yield a temporary read-write connection to libvirt, because the permanent connection is read-only."""
     action = f"change network '{name}'" if name else "delete a network"
     try:
         connection = libvirt.open(uri)

@@ -14,21 +14,33 @@ from vswitchctl.time_scale import scaled
 T = TypeVar("T")
 
 READERS: Final = 4
-"""Maximum concurrent calls: libvirtd accepts five of a client (max_client_requests), and one is kept free."""
+"""The maximum number of concurrent libvirt calls in the pool.
+
+libvirtd accepts five concurrent calls from a client (max_client_requests), and the pool leaves room for one
+other call.
+"""
 
 ANSWER_TIMEOUT: Final = scaled(1.0)
-"""Seconds without any answer after which `read` returns; later answers come with the next call. A key whose
-last call took longer is slow."""
+"""`read` returns partial results if no libvirt call finishes for this many seconds.
+
+The next `read` returns the late results. A key counts as slow if its last call exceeded this timeout.
+"""
 
 SLOW_READERS: Final = READERS - 1
-"""Maximum concurrent calls for slow keys: domains with a QEMU that hangs leave a reader to all others."""
+"""The maximum number of concurrent calls for domains whose previous call was slow.
+
+One thread thus stays available for the other domains, even if several QEMU processes hang.
+"""
 
 
 class Readers(Generic[T]):
-    """The pool. Only `close` is thread-safe. A shutdown of the process does not wait for its threads."""
+    """A thread pool that runs one libvirt call for each key, such as a domain's UUID.
+
+    Only `close` is thread-safe. The process does not wait for the pool's threads when it exits.
+    """
 
     def __init__(self, name: str, call: Callable[[str], T], on_answer: Callable[[], None]) -> None:
-        """call: the function to run for a key. on_answer: called, by a thread of the pool, after each."""
+        """Start the pool's threads. A thread runs `call` for a key, and then runs `on_answer`."""
         self._call = call
         self._on_answer = on_answer
         self._changed = threading.Condition()
@@ -43,9 +55,10 @@ class Readers(Generic[T]):
             threading.Thread(target=self._run, name=f"{name} {number}", daemon=True).start()
 
     def read(self, keys: Collection[str]) -> tuple[Mapping[str, T], frozenset[str]]:
-        """Call for these keys; (answers, also to earlier calls; keys without an answer yet).
+        """Start a call for each key, and return the finished results and the keys that are still pending.
 
-        A key with a running call is called again after that. Raises what a call raises.
+        The results include late results of earlier reads. If a call for a key is already running, a new call
+        starts after that call has finished. An exception from a call is raised here.
         """
         self._again.update(key for key in keys if key in self._under_way)
         pending = {self._begin(key) for key in keys if key not in self._under_way}
@@ -74,26 +87,33 @@ class Readers(Generic[T]):
     def _run(self) -> None:
         while (job := self._next()) is not None:
             (key, future), slow = job
-            began = time.monotonic()
+            started_at = time.monotonic()
             try:
-                answer = self._call(key)
-            except Exception as error:  # noqa: BLE001 - it is raised where the answer is taken
-                self._ended(key, slow, began)
+                result = self._call(key)
+            except Exception as error:  # noqa: BLE001 - `read` raises the error in the calling thread.
+                self._ended(key, slow, started_at)
                 future.set_exception(error)
             else:
-                self._ended(key, slow, began)
-                future.set_result(answer)
+                self._ended(key, slow, started_at)
+                future.set_result(result)
             self._on_answer()
 
     def _ended(self, key: str, slow: bool, began: float) -> None:
-        """Note how long a call took, before its answer can lead to the next."""
+        """Record whether a finished call was slow.
+
+        This method runs before the result is published, because the result can trigger the next call for the
+        same key.
+        """
         with self._changed:
             self._slow_calls -= slow
             (self._slow.add if time.monotonic() - began > ANSWER_TIMEOUT else self._slow.discard)(key)
             self._changed.notify()
 
     def _next(self) -> tuple[tuple[str, Future[T]], bool] | None:
-        """Wait for a call to make, and return it, and whether its key is slow; None at the end."""
+        """Wait for a queued call, and return the call and whether it comes from the queue of slow keys.
+
+        Return None if the pool is closing.
+        """
         with self._changed:
             while not self._closing:
                 if self._waiting:
@@ -105,7 +125,7 @@ class Readers(Generic[T]):
         return None
 
     def close(self) -> None:
-        """End each thread after its call."""
+        """Make each thread of the pool exit after its current call."""
         with self._changed:
             self._closing = True
             self._changed.notify_all()

@@ -12,20 +12,28 @@ SHARED: Final = frozenset(
         *("fuse.glusterfs", "fuse.quobyte", "fuse.ceph", "fuse.ceph-fuse", "fuse.moosefs", "fuse.sshfs"),
     }
 )
-"""Types of shared file systems, as /proc/mounts names them. The first are those that libvirt accepts as
-shared for a live migration: virFileIsSharedFS in its src/util/virfile.c."""
+"""The types of shared file systems, as /proc/mounts names them.
+
+The list begins with the types that libvirt accepts as shared for a live migration (virFileIsSharedFS in
+src/util/virfile.c).
+"""
 
 MOUNTS: Final = Path("/proc/self/mounts")
 
 
 def is_shared(path: str, mounts: Path = MOUNTS) -> bool:
-    """Whether the path, or its nearest existing parent, is on a shared file system."""
-    real = os.path.realpath(path)
+    """Return whether the path, or its nearest existing parent, is on a shared file system."""
+    real_path = os.path.realpath(path)
     kind, longest = "", -1
     for line in mounts.read_text(encoding="utf-8", errors="surrogateescape").splitlines():
-        _, point, fields, *_ = line.split(" ")
-        point = point.encode("utf-8", "surrogateescape").decode("unicode_escape") if "\\" in point else point
-        inside = real == point or real.startswith(point.rstrip("/") + "/")
-        if inside and len(point) >= longest:  # a later mount covers an earlier one
-            kind, longest = fields, len(point)
+        _, mount_point, mount_type, *_ = line.split(" ")
+        mount_point = (
+            mount_point.encode("utf-8", "surrogateescape").decode("unicode_escape")
+            if "\\" in mount_point
+            else mount_point
+        )
+        inside = real_path == mount_point or real_path.startswith(mount_point.rstrip("/") + "/")
+        # A later mount hides an earlier mount at the same mount point.
+        if inside and len(mount_point) >= longest:
+            kind, longest = mount_type, len(mount_point)
     return kind in SHARED

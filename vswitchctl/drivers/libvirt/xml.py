@@ -1,4 +1,8 @@
-"""Parse interfaces and networks from libvirt's XML, which is untrusted: invalid content never raises."""
+"""Parse interfaces and networks from libvirt's XML.
+
+The XML is untrusted. The parsers for interfaces and networks report invalid content in their results instead
+of raising an error.
+"""
 
 from __future__ import annotations
 
@@ -14,37 +18,43 @@ from vswitchctl.model.state.domains import DomainInterface
 from vswitchctl.plurals import counted
 
 MAX_XML: Final = 4 * 1024 * 1024
-"""Maximum characters of a document: the longest string in libvirt's RPC (VIR_NET_MESSAGE_STRING_MAX)."""
+"""The maximum number of characters in an XML document.
+
+The value is the longest string in libvirt's RPC protocol (VIR_NET_MESSAGE_STRING_MAX).
+"""
 
 MAX_INTERFACES: Final = 256
-"""Maximum number of NICs read of one domain: more than its PCI slots hold."""
+"""The parser reads at most this many NICs of a domain, which is more than a domain's PCI slots can hold."""
 
 MAX_VLANS: Final = 24
-"""Maximum number of VLAN tags read of one NIC: as many as fit its TAP's alias (IFALIASZ, 256 octets)."""
+"""The parser reads at most this many VLAN tags of a NIC.
+
+The tags must fit into the alias of the NIC's TAP device (IFALIASZ, 256 bytes).
+"""
 
 AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
-"""The virtio serial port of QEMU's guest agent, by libvirt's convention."""
+"""The name that libvirt uses for the virtio serial port of the QEMU guest agent."""
 
 _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 _TEXT_MAX: Final = 255
 
 
 class Unreadable(ValueError):
-    """The reason why a document was refused."""
+    """The error for an XML document that is invalid, too long or unsafe to parse."""
 
 
 class _Builder(ET.TreeBuilder):
     def doctype(self, *_: object) -> None:
-        """Refuse a DOCTYPE: libvirt writes none, and its entities could expand without limit."""
+        """Refuse a DOCTYPE, whose entities could expand without limit. libvirt never writes a DOCTYPE."""
         raise Unreadable("the document declares a DOCTYPE")
 
 
 def read(text: str) -> ET.Element:
-    """The root of a document. Raises Unreadable."""
+    """Parse an XML document and return its root element. Raises `Unreadable` if parsing fails."""
     if len(text) > MAX_XML:
         raise Unreadable(f"the document is longer than {MAX_XML} characters")
     try:
-        # No DOCTYPE passes the builder, so there are no entities to expand.
+        # `_Builder` refuses any DOCTYPE, so the document cannot define entities that expand.
         root = ET.fromstring(text, ET.XMLParser(target=_Builder()))  # noqa: S314
     except ET.ParseError as error:
         raise Unreadable(f"the document is not valid XML: {error}") from error
@@ -54,16 +64,17 @@ def read(text: str) -> ET.Element:
 
 
 def _get(node: ET.Element | None, name: str) -> str:
-    """An attribute as one short printable line; '' where it is missing."""
+    """Return an XML attribute as a short, printable string, or '' if the attribute is missing."""
     value = node.get(name, "") if node is not None else ""
     return "".join(c if c.isprintable() else "?" for c in value[:_TEXT_MAX])
 
 
 @dataclass(frozen=True, slots=True)
 class Interfaces:
-    """found: NICs with a MAC address. problem: what could not be parsed, '' for nothing.
+    """The result of parsing the NICs in a domain's XML.
 
-    agent: a guest agent is connected.
+    `found` lists the NICs that have a valid MAC address. `problem` describes any content that could not be
+    parsed. `agent` is true if a guest agent is connected.
     """
 
     found: tuple[DomainInterface, ...] = ()
@@ -72,17 +83,17 @@ class Interfaces:
 
 
 def interfaces(text: str) -> Interfaces:
-    """The interfaces of a domain's XML. Never raises."""
+    """Parse the NICs in a domain's XML. Errors are reported in the result and are never raised."""
     try:
         root = read(text)
     except Unreadable as error:
         return Interfaces((), f"cannot read the XML from libvirt: {error}")
     nodes = root.findall("./devices/interface")
-    found, problems = [], []
+    nics, problems = [], []
     for number, node in enumerate(nodes[:MAX_INTERFACES], 1):
         mac = _get(node.find("mac"), "address").lower()
         if _MAC.fullmatch(mac):
-            found.append(_interface(node, mac))
+            nics.append(_interface(node, mac))
         else:
             problems.append(
                 f"NIC {number} has no MAC address"
@@ -96,13 +107,14 @@ def interfaces(text: str) -> Interfaces:
     agent = root.find(f"./devices/channel/target[@name='{AGENT_CHANNEL}']")
     if len(problems) > 4:
         problems[4:] = [f"and {counted(len(problems) - 4, 'more problem')}"]
-    return Interfaces(tuple(found), "; ".join(problems), _get(agent, "state") == "connected")
+    return Interfaces(tuple(nics), "; ".join(problems), _get(agent, "state") == "connected")
 
 
 def nic(text: str, mac: str) -> str:
-    """The <interface> of this MAC address in the form that detaches it; '' where there is none.
+    """Return the <interface> XML for detaching the NIC with a MAC address, or '' if no NIC matches.
 
-    libvirt needs its <source> (virDomainNetDefParseXML); it would compare alias, target and address if given.
+    libvirt requires the <source> element (virDomainNetDefParseXML). The elements <alias>, <target> and
+    <address> are removed, because libvirt would require them to match.
     """
     for node in read(text).findall("./devices/interface"):
         if _get(node.find("mac"), "address").lower() == mac:
@@ -130,7 +142,7 @@ def _interface(node: ET.Element, mac: str) -> DomainInterface:
         link_up=_get(node.find("link"), "state") != "down",
         host_checksum=model.startswith("virtio") and _get(node.find("driver/host"), "csum") != "off",
         filter=_get(node.find("filterref"), "filter"),
-        # Kilobytes a second: libvirt's format of <bandwidth>.
+        # libvirt specifies <bandwidth> in kilobytes per second.
         outbound=8 * _number(_get(node.find("bandwidth/outbound"), "average"), digits=12),
         port=port_words(_vlans(node.find("vlan")), isolated=_get(node.find("port"), "isolated") == "yes"),
         refuses_isolation=_get(node.find("port"), "isolated") == "no",
@@ -138,9 +150,10 @@ def _interface(node: ET.Element, mac: str) -> DomainInterface:
 
 
 def _vlans(node: ET.Element | None) -> Iterator[PortVlan]:
-    """VLANs as libvirt sets them on a Linux bridge.
+    """Yield the VLANs that libvirt configures on a Linux bridge port for a <vlan> element.
 
-    A single tag is the port's PVID; those of a trunk stay tagged, except its native one.
+    A single tag becomes the port's PVID. The VLANs of a trunk stay tagged, except for an untagged native
+    VLAN.
     """
     tags = [] if node is None else node.findall("tag")[:MAX_VLANS]
     trunk = len(tags) > 1 or _get(node, "trunk") == "yes"
@@ -151,7 +164,11 @@ def _vlans(node: ET.Element | None) -> Iterator[PortVlan]:
 
 
 def _actual(kind: str, source: ET.Element | None, node: ET.Element) -> str:
-    """The effective type: a network may be a pool of devices for macvtap or passthrough, see its live XML."""
+    """Return the effective type of a NIC according to the domain's live XML.
+
+    A NIC of type 'network' is really 'direct' or 'hostdev' if its network is a pool of devices for macvtap or
+    passthrough.
+    """
     if kind == "network" and source is not None:
         if _get(source, "mode"):
             return "direct"
@@ -166,7 +183,7 @@ def _number(text: str, digits: int = 6) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """The parsed XML of a network: see model.domains.LibvirtNetwork."""
+    """The parsed XML of a libvirt network. The model class `LibvirtNetwork` describes the fields."""
 
     bridge: str = ""
     forward: str = ""
@@ -178,7 +195,7 @@ class Network:
 
 
 def network(text: str) -> Network:
-    """The network in an XML document. Never raises."""
+    """Parse the XML of a libvirt network. Errors are reported in the result and are never raised."""
     try:
         root = read(text)
     except Unreadable as error:
@@ -186,7 +203,7 @@ def network(text: str) -> Network:
     forward = root.find("forward")
     return Network(
         bridge=_get(root.find("bridge"), "name"),
-        # A <forward> without a mode means NAT: libvirt's network format.
+        # In libvirt's network format, a <forward> element without a mode means NAT.
         forward="" if forward is None else _get(forward, "mode") or "nat",
         virtualport=_get(root.find("virtualport"), "type"),
         portgroups=tuple(_get(node, "name") for node in root.findall("portgroup")[:MAX_INTERFACES]),
@@ -196,7 +213,7 @@ def network(text: str) -> Network:
 
 
 def _subnet(node: ET.Element) -> str:
-    """The subnet of an <ip>, '10.1.0.0/24'; '' if invalid."""
+    """Return the subnet of an <ip> element, such as '10.1.0.0/24', or '' if the element is invalid."""
     address, length = _get(node, "address"), _get(node, "prefix") or _get(node, "netmask")
     try:
         return str(ip_interface(f"{address}/{length}" if length else address).network)
