@@ -1,7 +1,8 @@
-"""Move the host's own addresses and routes between an uplink's device and the host's port of the bridge.
+"""Move the host's own addresses and routes between an uplink NIC and the host's bridge port.
 
-The kernel needs no downtime for that: an address may be on two devices, so it is added before it is deleted,
-and connections keep their local address all the time (TCP looks its route up anew).
+The move causes no downtime. Linux allows the same address on two devices, so each address is added to the new
+device before it is deleted from the old device. Open connections keep their local address, and TCP looks up
+the new route.
 
 pyroute2 decodes and encodes the addresses. The attributes of a route are copied as bytes, because pyroute2
 drops the values of attributes that it does not know, such as the metric `fastopen_no_cookie`.
@@ -35,13 +36,16 @@ from vswitchctl.model.state.resources import ROOT, HostPortSpec
 
 RT_SCOPE_HOST, RT_TABLE_LOCAL, RTNH_F_ONLINK = 254, 255, 4
 RTA_EXPIRES: Final = 23
-"""linux/rtnetlink.h."""
+"""These routing constants are defined in linux/rtnetlink.h."""
 
 TICKS: Final = 100
-"""USER_HZ: RTA_CACHEINFO has times in these, RTA_EXPIRES in seconds (net/ipv6/route.c)."""
+"""The number of clock ticks per second (USER_HZ).
+
+RTA_CACHEINFO reports times in ticks, whereas RTA_EXPIRES expects seconds (net/ipv6/route.c).
+"""
 
 SETTABLE: Final = IFA_F_NODAD | IFA_F_NOPREFIXROUTE | IFA_F_MANAGETEMPADDR
-"""Flags that a request may have; the others follow from what is stored."""
+"""The address flags that are copied to the new device. The kernel derives the other flags itself."""
 
 KEPT: Final = tuple(
     RTA[name]
@@ -50,11 +54,14 @@ KEPT: Final = tuple(
         *("RTA_TABLE", "RTA_VIA", "RTA_PREF", "RTA_ENCAP_TYPE", "RTA_ENCAP"),
     )
 )
-"""Attributes of a route that are the same on another device."""
+"""The route attributes that are copied unchanged when a route moves to another device."""
 
 
 def take_over(work: Work, changes: Sequence[Change]) -> None:
-    """Move what the host has on the uplink's devices to its ports, which get the devices' MAC addresses."""
+    """Move the host's addresses and routes from each uplink NIC to the host's bridge port.
+
+    The port also gets the MAC address of the NIC.
+    """
     for change in changes:
         device, port = work.host.link(ROOT, str(change.key)), work.host.link(ROOT, change.desired.port)
         if device is None or port is None:
@@ -70,29 +77,38 @@ def take_over(work: Work, changes: Sequence[Change]) -> None:
 
 
 def rescued(work: Work, doomed: Mapping[LinkPlace, Change | None]) -> dict[LinkPlace, Change | None]:
-    """Move what the host has on ports that are about to be deleted back to the uplinks' devices.
+    """Move the host's addresses and routes back to the uplink NICs before their host ports are deleted.
 
-    Returns what may be deleted: a port stays if its addresses could not be moved.
+    `doomed` has the devices that are about to be deleted. Return the devices that are safe to delete, which
+    excludes any port whose addresses could not be moved.
     """
-    inside = work.host.contents[ROOT]
-    gone = {place.link.index for place in doomed if place.namespace == ROOT and place.link.kind == "veth"}
-    gone |= {inside.by_index[one].peer for one in gone if one in inside.by_index}
-    ports = {inside.by_index[one].name: one for one in gone if one in inside.by_index}
-    kept = set[int]()
-    for device in list(inside.links.values()) if ports else ():
-        port = inside.by_index.get(ports.get(host_port(device.name), 0))
+    root_devices = work.host.contents[ROOT]
+    deleted_indexes = {
+        place.link.index for place in doomed if place.namespace == ROOT and place.link.kind == "veth"
+    }
+    deleted_indexes |= {
+        root_devices.by_index[index].peer for index in deleted_indexes if index in root_devices.by_index
+    }
+    ports = {
+        root_devices.by_index[index].name: index
+        for index in deleted_indexes
+        if index in root_devices.by_index
+    }
+    retained_indexes = set[int]()
+    for device in list(root_devices.links.values()) if ports else ():
+        port = root_devices.by_index.get(ports.get(host_port(device.name), 0))
         if port is None or port.owner is None or device.owner is not None:
             continue
         spec = HostPortSpec(port.owner, port.name)
         change = Change(Kind.HOST_PORT, Action.REMOVE, device.name, port.owner, None, spec, "is deleted")
         _move(work, change, port, device)
         if not any(work.good([change])):
-            kept |= {port.index, port.peer}
-    return {place: change for place, change in doomed.items() if place.link.index not in kept}
+            retained_indexes |= {port.index, port.peer}
+    return {place: change for place, change in doomed.items() if place.link.index not in retained_indexes}
 
 
 def _move(work: Work, change: Change, source: Link, target: Link) -> None:
-    """Add everything to the target, and only if that has succeeded delete it from the source."""
+    """Copy all addresses and routes to the target device, and on success delete them from the source."""
     channel = work.host.channels[ROOT]
     host_addresses = (decode_reply(ifaddrmsg, body) for body in channel.dump(rtnl.RTM_GETADDR))
     addresses = [
@@ -108,7 +124,7 @@ def _move(work: Work, change: Change, source: Link, target: Link) -> None:
         request = message.request(
             rtnl.RTM_NEWROUTE, NLM_F_CREATE | NLM_F_APPEND, _route(body, source, target)
         )
-        # The kernel itself has added the routes to the subnets of the addresses.
+        # EEXIST is expected, because the kernel has already added a subnet route for each address.
         added.add(change, request, (errno.EEXIST,), "a route")
     work.send(ROOT, added)
     if not any(work.good([change])):
@@ -135,7 +151,8 @@ def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
     values = {name: value for name, value in address["attrs"] if name in IFA}
     values["IFA_FLAGS"] = values.get("IFA_FLAGS", address["flags"]) & SETTABLE
     if address["family"] == socket.AF_INET6:
-        values["IFA_FLAGS"] |= IFA_F_NODAD  # The address has already been in use on this link.
+        # Duplicate address detection is unnecessary, because the host already uses the address on this link.
+        values["IFA_FLAGS"] |= IFA_F_NODAD
     if label := values.pop("IFA_LABEL", ""):
         values["IFA_LABEL"] = (target.name + label.removeprefix(source.name))[:IFNAME_MAX]
     if lifetimes := values.get("IFA_CACHEINFO"):
@@ -146,17 +163,17 @@ def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
 
 
 def _routes(bodies: Sequence[bytes], index: int) -> Iterator[bytes]:
-    """Routes by a device, but for those that the kernel derives from addresses (table local)."""
+    """Yield the routes through the device `index`, except cached routes and routes in the local table."""
     for body in bodies:
         family, *_, table, _, _, _, flags = ROUTE.unpack_from(body)
         if family in (socket.AF_INET, socket.AF_INET6) and table != RT_TABLE_LOCAL:
-            found = attributes(body, ROUTE.size)
-            if not flags & RTM_F_CLONED and index in _devices(found):
+            route_attributes = attributes(body, ROUTE.size)
+            if not flags & RTM_F_CLONED and index in _devices(route_attributes):
                 yield body
 
 
 def _devices(route: dict[int, bytes]) -> Iterator[int]:
-    """The output devices of a route."""
+    """Yield the index of each output device of a route."""
     if RTA["RTA_OIF"] in route:
         yield int.from_bytes(route[RTA["RTA_OIF"]], sys.byteorder)
     for _, index, _ in _hops(route.get(RTA["RTA_MULTIPATH"], b"")):
@@ -164,41 +181,44 @@ def _devices(route: dict[int, bytes]) -> Iterator[int]:
 
 
 def _hops(multipath: bytes) -> Iterator[tuple[int, int, int]]:
-    """Of each struct rtnexthop: its place, ifindex and length."""
-    at = 0
-    while at + 8 <= len(multipath):
-        length, index = struct.unpack_from("=H2xi", multipath, at)
-        yield at, index, length
-        at += max(8, length + 3 & ~3)
+    """Yield the offset, device index and length of each next hop (struct rtnexthop) of a multipath route."""
+    offset = 0
+    while offset + 8 <= len(multipath):
+        length, index = struct.unpack_from("=H2xi", multipath, offset)
+        yield offset, index, length
+        offset += max(8, length + 3 & ~3)
 
 
 def _after_gateway(body: bytes) -> bool:
-    """Sort key: a gateway is reached by the route to its subnet."""
-    found = attributes(body, ROUTE.size)
-    return any(RTA[name] in found for name in ("RTA_GATEWAY", "RTA_VIA", "RTA_MULTIPATH"))
+    """Return whether a route has a gateway.
+
+    Such routes are sorted last, because the route to the gateway's subnet must be added first.
+    """
+    route_attributes = attributes(body, ROUTE.size)
+    return any(RTA[name] in route_attributes for name in ("RTA_GATEWAY", "RTA_VIA", "RTA_MULTIPATH"))
 
 
 def _route(body: bytes, source: Link, target: Link) -> bytes:
-    """The same route, by another device."""
+    """Return a copy of an encoded route that uses the device `target` instead of `source`."""
     *head, flags = ROUTE.unpack_from(body)
-    found = attributes(body, ROUTE.size)
-    payload = b"".join(attribute(kind, found[kind]) for kind in KEPT if kind in found)
-    multipath = bytearray(found.get(RTA["RTA_MULTIPATH"], b""))
+    route_attributes = attributes(body, ROUTE.size)
+    payload = b"".join(attribute(kind, route_attributes[kind]) for kind in KEPT if kind in route_attributes)
+    multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
     if head[0] == socket.AF_INET6:
         # The hops of an IPv6 route are added and deleted one by one (ip6_route_multipath_add and _del in
         # net/ipv6/route.c). Hops on other devices must stay, including those that an interrupted move added.
         hops = _hops(bytes(multipath))
         multipath = bytearray().join(
-            multipath[at : at + length] for at, index, length in hops if index == source.index
+            multipath[offset : offset + length] for offset, index, length in hops if index == source.index
         )
-    for at, index, _ in list(_hops(bytes(multipath))):
+    for offset, index, _ in list(_hops(bytes(multipath))):
         if index == source.index:
-            struct.pack_into("=i", multipath, at + 4, target.index)
+            struct.pack_into("=i", multipath, offset + 4, target.index)
     if multipath:
         payload += attribute(RTA["RTA_MULTIPATH"], bytes(multipath))
     else:
         payload += attribute(RTA["RTA_OIF"], struct.pack("=i", target.index))
-    cache = found.get(RTA["RTA_CACHEINFO"], b"")
+    cache = route_attributes.get(RTA["RTA_CACHEINFO"], b"")
     expires = struct.unpack_from("=i", cache, 8)[0] // TICKS if len(cache) >= 12 else 0
     if expires > 0:
         payload += attribute(RTA_EXPIRES, struct.pack("=I", expires))

@@ -1,6 +1,7 @@
-"""How the host itself uses a device: addresses, default route, master (bridge, bond), devices on top of it.
+"""Find out how the host itself uses a network device.
 
-Those are VLAN or macvlan devices. Read when a device is about to become a port, so never cached.
+A device is in use if it has addresses, a default route, a master such as a bridge or bond, or upper devices
+such as VLANs. The result is never cached, because it is needed just before the device becomes a bridge port.
 """
 
 from __future__ import annotations
@@ -31,10 +32,10 @@ from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.host_device import DeviceUse
 
 ANYWHERE: Final = ("240.0.0.1", "3fff::1")
-"""Addresses that no route but the default one leads to: RFC 1112 section 4 (class E), RFC 9637."""
+"""Only a default route matches these reserved addresses (class E in RFC 1112 section 4, and RFC 9637)."""
 
 ON_TOP: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
-"""Kinds of devices on top of another one; they report its index as IFLA_LINK."""
+"""Devices of these kinds are stacked on a parent device, and report the parent's index as IFLA_LINK."""
 
 _VLAN_ID: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VLAN_ID")
 
@@ -42,7 +43,7 @@ _VLAN_ID: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VLAN_ID")
 def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse]:
     """Return how the host uses each of the named devices that exists. Raises ApplyError."""
     indexes = {name: _find_index(channel, name) for name in names}
-    # A host can have thousands of links and addresses, so the bulk parser reads these dumps.
+    # A host can have thousands of links and addresses, so these dumps use vswitchctl's own fast parser.
     links, vlans = {}, {}
     for body in channel.dump(rtnl.RTM_GETLINK):
         link = parse_link(body)
