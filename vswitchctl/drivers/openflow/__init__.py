@@ -1,4 +1,4 @@
-"""OpenFlow driver: flows as encoded bytes, changed in atomic bundles; a flow monitor reports drift."""
+"""The OpenFlow driver, which changes flows in atomic bundles and detects changes by other programs."""
 
 from vswitchctl.drivers.openflow.channel import Limits
 from vswitchctl.drivers.openflow.driver import OpenFlowDriver

@@ -11,14 +11,18 @@ REQUEST_INTERVAL = 1.0
 """The seconds between two requests for the same address, as RFC 1122 section 2.3.2.1 recommends."""
 
 MAX_REQUESTS = 64
-"""The number of requests that one budget allows in each interval."""
+"""The maximum number of ARP requests in each interval for one rate limit key (`Budget`)."""
 
 Budget = tuple[str, bytes, int]
-"""A bridge, a tenant's share, and whether the address is known. A scan therefore delays no refresh."""
+"""The key under which ARP requests are counted for the rate limit.
+
+The key consists of the bridge, the tenant, and whether the neighbour is already known. A scan of unknown
+addresses therefore cannot delay the refresh of a known neighbour.
+"""
 
 
 class ArpLimit:
-    """Remembers the requests of the last interval. Only one thread may use an instance."""
+    """A rate limiter that remembers the ARP requests of the last interval. The class is not thread-safe."""
 
     def __init__(self) -> None:
         self._sent = OrderedDict[tuple[Budget, int, int], float]()

@@ -1,4 +1,4 @@
-"""One OpenFlow session: matches replies to requests by xid; dispatches port status, packet-ins and drift."""
+"""Match the replies of an OpenFlow session to its requests, and dispatch asynchronous messages."""
 
 from __future__ import annotations
 
@@ -42,24 +42,29 @@ _MAX_XID = 0x7FFFFFFF
 _MONITOR_ID = 1
 
 _ABBREVIATED, _PAUSED, _RESUMED = 4, 5, 6
-"""ofp_flow_update_event, section 7.3.5.17: this session's own change; updates are lost from here; resumed."""
+"""The flow monitor events from ofp_flow_update_event (OpenFlow 1.4.1 section 7.3.5.17).
+
+An abbreviated event reports a change by this session. Updates are lost between a paused event and a resumed
+event.
+"""
 
 _UPDATE = Struct(">HHB")
-"""ofp_flow_update_full: length, event, table."""
+"""The first fields of ofp_flow_update_full, which are the length, the event and the table."""
 
 _MULTIPART = Struct(">HH4x")
 
 
 REPLY_TIMEOUT = scaled(30.0)
-"""Seconds of silence after which a switch counts as unreachable."""
+"""A switch counts as unreachable if it sends no reply for this many seconds."""
 
 
 class Limits(NamedTuple):
-    """Timeouts and size limit of requests to a switch.
+    """The timeouts, in seconds, and the size limit for requests to a switch.
 
-    turn: seconds that a read waits for other requests to finish, -1 for no limit. silence: seconds without a
-    message until a read fails. whole: seconds until the last reply to a request, octets: bytes of all replies
-    to it; 0 for no limit.
+    - `turn` is how long a read waits for other requests to finish. The value -1 means no limit.
+    - `silence` is how long a read waits for the next message.
+    - `whole` is how long all replies to a request may take. The value 0 means no limit.
+    - `octets` is the maximum size in bytes of all replies to a request. The value 0 means no limit.
     """
 
     turn: float = -1
@@ -69,7 +74,7 @@ class Limits(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """One message of the switch in reply to a request."""
+    """A message that the switch sent in reply to a request."""
 
     kind: int
     xid: int
@@ -77,7 +82,10 @@ class Reply(NamedTuple):
 
 
 class Channel:
-    """A bridge's session. One thread at a time may send requests; `message` runs in the session's thread."""
+    """The OpenFlow session with one bridge.
+
+    Only one thread at a time may send requests. The method `message` runs in the session's own thread.
+    """
 
     def __init__(
         self,
@@ -86,7 +94,7 @@ class Channel:
         on_drift: Callable[[str], None],
         on_packet: Callable[[str, bytes], None] | None = None,
         on_port: Callable[[str, str, bool], None] | None = None,
-        limits: Limits = Limits(),  # noqa: B008  # frozen
+        limits: Limits = Limits(),  # noqa: B008 - A Limits object is immutable.
         on_ports: Callable[[str], None] = lambda bridge: None,
     ) -> None:
         self.bridge = bridge
@@ -106,23 +114,27 @@ class Channel:
 
     def monitor(self) -> None:
         """Subscribe to changes that other controllers and tools make to flows and meters."""
-        self._monitor_xid, meters = self.reserve(2)
-        self._send(monitor_request(self._monitor_xid, _MONITOR_ID) + forward_meter_mods(meters))
+        self._monitor_xid, meter_xid = self.reserve(2)
+        self._send(monitor_request(self._monitor_xid, _MONITOR_ID) + forward_meter_mods(meter_xid))
 
     def ask_for_packets(self) -> None:
-        """Turn on packet-ins from owned flows, with a rate limit (meter)."""
+        """Enable packet-ins for this session, and install the meter that limits their rate."""
         xids = self.reserve(4)
         self._limit_xids = (xids[0], xids[1])
-        # The meter may exist from an earlier session: the switch refuses either the add or the modify.
+        # The meter may remain from an earlier session, so both an add and a modify request are sent. An error
+        # for the add request is ignored.
         add_meter, modify_meter = limit(xids[0], modify=False), limit(xids[1], modify=True)
         self._send(add_meter + modify_meter + set_packet_in_format(xids[2]) + set_config(xids[3]))
 
     def send_packet(self, packet_out: bytes) -> None:
-        """Send a packet-out without waiting for the result; it is lost where the session is over."""
+        """Send a packet-out without waiting for a result. The packet is lost if the session has ended."""
         self._send(packet_out)
 
     def reserve(self, count: int) -> range:
-        """Allocate xids for `count` requests. Replies to earlier ones are discarded. Raises Unreachable."""
+        """Allocate transaction IDs (xids) for `count` requests, and discard replies to earlier requests.
+
+        Raises Unreachable if the session has ended.
+        """
         if self._next_xid + count > _MAX_XID:
             self._next_xid = 1
         xids = range(self._next_xid, self._next_xid + count)
@@ -135,17 +147,25 @@ class Channel:
         return xids
 
     def send(self, buffers: Iterable[bytes | bytearray]) -> None:
-        """Send whole messages; replies are queued meanwhile. Raises Unreachable without a session."""
+        """Send buffers of complete OpenFlow messages. Replies that arrive meanwhile are queued.
+
+        Raises Unreachable if the session has ended.
+        """
         for buffer in buffers:
             if not self._send(buffer):
                 raise self._lost()
 
     def replies(self, last: int, timeout: float) -> Iterator[Reply]:
-        """Replies up to the last one to xid `last`. timeout: seconds of silence. Raises Unreachable."""
-        end = time.monotonic() + self._limits.whole if self._limits.whole else None
+        """Yield replies until the request with the xid `last` has received its final reply.
+
+        Raises Unreachable if the session ends, or if no reply arrives for `timeout` seconds.
+        """
+        deadline = time.monotonic() + self._limits.whole if self._limits.whole else None
         while True:
             try:
-                remaining = timeout if end is None else max(0.0, min(timeout, end - time.monotonic()))
+                remaining = (
+                    timeout if deadline is None else max(0.0, min(timeout, deadline - time.monotonic()))
+                )
                 reply = self._replies.get(timeout=remaining)
             except Empty:
                 raise Unreachable(
@@ -159,18 +179,18 @@ class Channel:
                 return
 
     def rest(self, seconds: float) -> None:
-        """Wait between requests. Ends early, and raises Unreachable, where the session is lost."""
+        """Pause between two requests. Raises Unreachable immediately if the session is lost meanwhile."""
         with contextlib.suppress(Empty):
             if seconds > 0 and self._replies.get(timeout=seconds) is None:
                 raise self._lost()
 
     def lost(self) -> None:
-        """End the session: a waiting request raises Unreachable."""
+        """Mark the session as lost, so that a waiting request raises Unreachable."""
         self._over = True
         self._replies.put(None)
 
     def message(self, kind: int, xid: int, data: bytes) -> bool:
-        """Handle a message of the switch; False leaves it to os-ken."""
+        """Handle a message from the switch. Return False if os-ken should handle the message instead."""
         if kind == MessageType.MULTIPART_REPLY and _multipart(data)[0] == ofp.OFPMP_FLOW_MONITOR:
             if drifted(data[HEADER.size + _MULTIPART.size :]):
                 self._on_drift(self.bridge)
@@ -198,7 +218,8 @@ class Channel:
             else:
                 self._replies.put(Reply(kind, xid, data))
             return True
-        return kind in _REPLIES and 0 < xid < self._next_xid  # late: its request has ended
+        # Discard a late reply to a request for which the caller no longer waits.
+        return kind in _REPLIES and 0 < xid < self._next_xid
 
     def _unasked(self, kind: int, data: bytes) -> None:
         """Dispatch an asynchronous message: a meter change, port status or packet-in."""
@@ -215,7 +236,10 @@ class Channel:
                 self._on_port(self.bridge, *port)
 
     def _unawaited(self, xid: int) -> bool:
-        """Log errors of requests that have no waiting caller; whether it was one."""
+        """Handle an error for a packet-out or for the controller meter, for which no caller waits.
+
+        Return whether `xid` belongs to such a request.
+        """
         if xid == PACKET_OUT_XID:
             LOG.debug(
                 "bridge '%s' refused to send a frame from the daemon",
@@ -241,7 +265,7 @@ class Channel:
 
 
 def _multipart(data: bytes) -> tuple[int, int]:
-    """(type, flags) of a multipart reply; (-1, 0) where it is cut off."""
+    """Return the type and the flags of a multipart reply, or (-1, 0) if the reply is truncated."""
     if len(data) < HEADER.size + _MULTIPART.size:
         return -1, 0
     kind, flags = _MULTIPART.unpack_from(data, HEADER.size)
@@ -249,16 +273,17 @@ def _multipart(data: bytes) -> tuple[int, int]:
 
 
 def _more(reply: Reply) -> bool:
-    """Whether further parts of this multipart reply follow."""
+    """Return whether more parts of a multipart reply will follow."""
     return reply.kind == MessageType.MULTIPART_REPLY and bool(
         _multipart(reply.data)[1] & ofp.OFPMPF_REPLY_MORE
     )
 
 
 def drifted(updates: bytes) -> bool:
-    """Whether flow monitor updates report foreign changes; tables of learned flows do not count.
+    """Return whether flow monitor updates show that another program has changed flows.
 
-    A malformed update counts as a change, so that the flows are read again.
+    Changes in the tables of learned flows are ignored. A malformed update counts as a change, so that the
+    daemon reads the flows again.
     """
     offset = 0
     while offset < len(updates):

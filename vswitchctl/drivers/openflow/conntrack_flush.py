@@ -1,4 +1,4 @@
-"""Delete single conntrack entries: NXT_CT_FLUSH of Open vSwitch 3.1 (nicira-ext.h)."""
+"""Delete single conntrack entries with the message NXT_CT_FLUSH of Open vSwitch 3.1 (nicira-ext.h)."""
 
 from __future__ import annotations
 
@@ -10,17 +10,20 @@ from vswitchctl.errors import InternalError
 from vswitchctl.model.state.conntrack import NUMBERS, Connection, Ends
 
 _CT_FLUSH = 32
-"""The subtype of the message among Open vSwitch's extensions."""
+"""The subtype of NXT_CT_FLUSH among the extension messages of Open vSwitch."""
 
 _ORIGINAL, _ZONE = 0, 2
-"""nx_ct_flush_tlv_type."""
+"""The property types for a connection's original tuple and zone (enum nx_ct_flush_tlv_type)."""
 
 _SRC, _DST, _SRC_PORT, _DST_PORT, _ICMP_ID, _ICMP_TYPE, _ICMP_CODE = range(7)
-"""nx_ct_flush_tuple_tlv_type."""
+"""The property types for the fields of a connection tuple (enum nx_ct_flush_tuple_tlv_type)."""
 
 
 def flush_connection(xid: int, connection: Connection) -> bytes:
-    """Delete the entry with this original tuple and zone. Raises InternalError for unsupported protocols."""
+    """Build the message that deletes a connection's conntrack entry by its original tuple and zone.
+
+    Raises InternalError if the connection's protocol is not supported.
+    """
     if not connection.endable:
         raise InternalError(
             f"cannot delete a single connection of protocol {connection.protocol} from the connection table"
@@ -42,13 +45,19 @@ def _original(ends: Ends) -> bytes:
 
 
 def _property(kind: int, value: bytes) -> bytes:
-    """Type, length without padding, value, padded to 64 bits: OpenFlow 1.4.1 section 7.2.8."""
+    """Encode an OpenFlow property, padded to a multiple of 64 bits (OpenFlow 1.4.1 section 7.2.8).
+
+    The length field excludes the padding.
+    """
     length = 4 + len(value)
     return pack(">HH", kind, length) + value + bytes(-length % 8)
 
 
 def _short(value: int) -> bytes:
-    """Padding to 32 bits counts as part of the property (lib/ofp-prop.c: ofpprop_put_be16)."""
+    """Encode a 16-bit property value, padded to 32 bits.
+
+    Open vSwitch counts this padding in the property's length (ofpprop_put_be16 in lib/ofp-prop.c).
+    """
     return pack(">H2x", value)
 
 
@@ -57,5 +66,5 @@ def _octet(value: int) -> bytes:
 
 
 def _mapped(text: str) -> bytes:
-    """An address as IPv6; an IPv4 one is mapped (RFC 4291 section 2.5.5.2)."""
+    """Encode an IP address in 16 bytes, with the IPv4-mapped form for IPv4 (RFC 4291 section 2.5.5.2)."""
     return inet_pton(AF_INET6, text if ":" in text else f"::ffff:{text}")

@@ -1,6 +1,6 @@
-"""Counters (statistics) of meters and queues: OpenFlow 1.4.1, sections 7.3.5.8 and 7.3.5.12.
+"""Read the counters of meters and queues (OpenFlow 1.4.1 sections 7.3.5.8 and 7.3.5.12).
 
-Bytes from a switch are untrusted: every length is checked before it is used.
+Data from a switch is untrusted, so the parsers check every length before they use it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,11 @@ _QUEUE = Struct(ofp.OFP_QUEUE_STATS_PACK_STR)
 
 
 class MeterCount(NamedTuple):
-    """flows: number that use it. dropped: (packets, bytes) of all bands. seconds: since it was added."""
+    """The counters of one meter.
+
+    `flows` is the number of flows that use the meter. `dropped` has the packets and bytes that all bands have
+    dropped. `seconds` is the age of the meter.
+    """
 
     flows: int
     packets: int
@@ -33,7 +37,7 @@ class MeterCount(NamedTuple):
 
 
 class QueueCount(NamedTuple):
-    """Packets and bytes sent, and packets dropped (errors)."""
+    """The packets and bytes that a queue has sent. `errors` is the number of dropped packets."""
 
     packets: int
     octets: int
@@ -41,7 +45,7 @@ class QueueCount(NamedTuple):
 
 
 def parse_meter_counts(bodies: Iterable[bytes]) -> dict[int, MeterCount]:
-    """Counters by meter id. Raises MalformedReplyError on invalid lengths."""
+    """Parse meter counters, keyed by meter ID. Raises MalformedReplyError if a length is invalid."""
     counts: dict[int, MeterCount] = {}
     for body in bodies:
         for offset, end, _ in records(body, _METER, "ofp_meter_stats", 1):
@@ -65,7 +69,7 @@ def parse_meter_counts(bodies: Iterable[bytes]) -> dict[int, MeterCount]:
 
 
 def parse_queue_counts(bodies: Iterable[bytes]) -> dict[tuple[int, int], QueueCount]:
-    """Counters by port and queue. Raises MalformedReplyError on invalid lengths."""
+    """Parse queue counters, keyed by port and queue. Raises MalformedReplyError if a length is invalid."""
     heads = (head for body in bodies for head in record_heads(body, _QUEUE, "ofp_queue_stats"))
     queues = (parser.OFPQueueStats.parser(head, 0) for head in heads)
     return {
@@ -75,7 +79,7 @@ def parse_queue_counts(bodies: Iterable[bytes]) -> dict[tuple[int, int], QueueCo
 
 
 def read_meter_counts(channel: Channel, timeout: float) -> dict[int, MeterCount]:
-    """Raises Unreachable, ApplyError."""
+    """Read the counters of a bridge's meters, keyed by meter ID. Raises Unreachable or ApplyError."""
     try:
         return parse_meter_counts(ask(channel, meter_stats_request, timeout))
     except MalformedReplyError as error:
@@ -83,7 +87,7 @@ def read_meter_counts(channel: Channel, timeout: float) -> dict[int, MeterCount]
 
 
 def read_queue_counts(channel: Channel, timeout: float) -> dict[tuple[int, int], QueueCount]:
-    """Raises Unreachable, ApplyError."""
+    """Read the counters of a bridge's queues, keyed by port and queue. Raises Unreachable or ApplyError."""
     try:
         return parse_queue_counts(ask(channel, queue_stats_request, timeout, "queues"))
     except MalformedReplyError as error:

@@ -1,4 +1,4 @@
-"""Persist counters of deleted flows, so that rule counters never go back."""
+"""Store the counters of deleted flows, so that the hit counts of ACL rules never decrease."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ from vswitchctl.pki.private_file import write_private
 LOG = logging.getLogger(__name__)
 
 Counts = dict[int, tuple[int, int]]
-"""Cookie -> packets and bytes."""
+"""A mapping from a flow cookie to a packet count and a byte count."""
 
 
 class FormerCounts:
-    """Thread-safe counters of deleted flows. file: keeps them across restarts; written on deletion only."""
+    """A thread-safe store for the counters of deleted flows.
+
+    `file` preserves the counters across restarts. The file is written only when the stored counters change.
+    """
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
@@ -27,18 +30,18 @@ class FormerCounts:
         self._bridges = defaultdict[str, Counts](dict, {} if file is None else _read(file))
 
     def of(self, bridge: str) -> Counts:
-        """A copy of the counters of a bridge."""
+        """Return a copy of the counters of a bridge's deleted flows."""
         with self._lock:
             return dict(self._bridges.get(bridge, {}))
 
     def add(self, bridge: str, flows: Iterable[CountedFlow]) -> None:
-        """Add the last counters of flows that were deleted."""
+        """Add the final counters of deleted flows to the totals of their bridge."""
         with self._lock:
-            counts, former = self._bridges[bridge], dict(self._bridges[bridge])
+            counts, previous_counts = self._bridges[bridge], dict(self._bridges[bridge])
             for flow in flows:
-                packets, octets = counts.get(cookie(flow.value), (0, 0))
-                counts[cookie(flow.value)] = packets + flow.packets, octets + flow.octets
-            if counts != former:
+                packets, byte_count = counts.get(cookie(flow.value), (0, 0))
+                counts[cookie(flow.value)] = packets + flow.packets, byte_count + flow.octets
+            if counts != previous_counts:
                 self._write()
 
     def forget(self, cookies: Iterable[int]) -> None:
@@ -64,11 +67,14 @@ class FormerCounts:
 
 
 def _read(file: Path) -> dict[str, Counts]:
-    """The counters in the file; empty where it is missing or damaged."""
+    """Read the stored counters. Return an empty mapping if the file is missing or damaged."""
     try:
         stored = json.loads(file.read_text(encoding="utf-8"))
         return {
-            bridge: {int(cookie): (int(packets), int(octets)) for cookie, (packets, octets) in counts.items()}
+            bridge: {
+                int(cookie): (int(packets), int(byte_count))
+                for cookie, (packets, byte_count) in counts.items()
+            }
             for bridge, counts in stored.items()
         }
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""The OpenFlow driver: sessions with bridges, flows, meters, counters, packet-in, packet-out."""
+"""The OpenFlow driver, which manages the flows, meters, counters and packets of bridges."""
 
 from __future__ import annotations
 
@@ -54,19 +54,24 @@ from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.time_scale import scaled
 
 SESSION_TIMEOUT = scaled(5.0)
-"""Seconds to wait for a session that is being established."""
+"""A request waits this many seconds for the OpenFlow session to be established."""
 
 T = TypeVar("T")
 
 
 class OpenFlowDriver:
-    """Flows, meters and packets of the bridges of one Open vSwitch.
+    """Manages the flows, meters and packets of the bridges of one Open vSwitch.
 
-    Callbacks: on_change(bridge) after foreign changes to its flows, and when its session is established or
-    lost; on_session(bridge, connected); on_port(bridge, port, up); on_ports(bridge) when a port was added or
-    deleted. They run in a session's thread, those of different bridges concurrently, and must do no I/O.
-    on_packet(packet) is called, in a thread of its own, with each packet-in of an owned flow, and returns the
-    frames to send in answer. Without it, packet-ins are off.
+    The following callbacks run in the thread of a bridge's session, and must do no I/O. The callbacks for
+    different bridges may run concurrently.
+
+    - `on_change(bridge)` reports that another program changed flows, or that the session began or ended.
+    - `on_session(bridge, connected)` reports that the session began or ended.
+    - `on_port(bridge, port, up)` reports the state of a modified port.
+    - `on_ports(bridge)` reports that a port was added or deleted.
+
+    `on_packet(packet)` runs in a separate thread for each packet-in from a flow of vswitchctl, and returns
+    the frames to send in reply. Without `on_packet`, packet-ins are disabled.
     """
 
     def __init__(
@@ -76,13 +81,15 @@ class OpenFlowDriver:
         on_packet: Handler | None = None,
         on_session: Callable[[str, bool], None] | None = None,
         on_port: Callable[[str, str, bool], None] | None = None,
-        limits: Limits = Limits(),  # noqa: B008  # frozen
+        limits: Limits = Limits(),  # noqa: B008 - A Limits object is immutable.
         on_ports: Callable[[str], None] = lambda bridge: None,
         former: Path | None = None,
     ) -> None:
-        """doors: Open vSwitch's run directory, or a function for it; or connections to remote switches.
+        """Create the driver without connecting to any bridge.
 
-        former: a file that keeps the counters of deleted flows across restarts.
+        `doors` is the run directory of Open vSwitch, a function that returns that directory, or a
+        `Transports` object for a remote switch. `former` is the file that preserves the counters of deleted
+        flows across restarts.
         """
         if isinstance(doors, Path):
             self._doors: Transports = LocalTransports(lambda: doors)
@@ -104,12 +111,16 @@ class OpenFlowDriver:
         self._sessions = Sessions(self._doors, self)
 
     def keep(self, bridges: Collection[str]) -> None:
-        """Establish sessions with these bridges, and exempt them from being ended by `connect`."""
+        """Open sessions with the given bridges, and keep these sessions even if `connect` omits them."""
         self._kept = frozenset(bridges)
         self.connect(())
 
     def connect(self, bridges: Collection[str]) -> None:
-        """Keep sessions with exactly these bridges, and reconnect lost ones. Returns at once."""
+        """Maintain sessions with the given bridges, without waiting for new sessions to open.
+
+        Lost sessions reconnect automatically. Sessions with other bridges are closed, unless `keep` has
+        listed those bridges.
+        """
         bridges = self._kept.union(bridges)
         with self._changed:
             self._wanted = bridges
@@ -121,32 +132,42 @@ class OpenFlowDriver:
             return bridge in self._channels
 
     def reach(self, bridge: str) -> None:
-        """Wait for a session: `on_change` reports all changes from then on. Raises Unreachable."""
+        """Wait until the bridge has an OpenFlow session, or raise Unreachable after a timeout.
+
+        From then on, `on_change` reports all changes of the bridge.
+        """
         with self._channel(bridge):
             pass
 
     def reach_all(self, bridges: Collection[str], timeout: float = SESSION_TIMEOUT) -> dict[str, Unreachable]:
-        """Wait for sessions with all of these, with one timeout for all; bridge -> error if it has none."""
+        """Wait at most `timeout` seconds in total until all given bridges have a session.
+
+        Return an error for each bridge that still has no session.
+        """
         with self._changed:
             self._changed.wait_for(lambda: self._channels.keys() >= set(bridges), timeout)
             missing = set(bridges) - self._channels.keys()
         return {bridge: self._no_session(bridge) for bridge in missing}
 
     def read(self, bridge: str, timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
-        """Every flow of the bridge. timeout: seconds of silence. Raises Unreachable.
+        """Read all flows of the bridge.
 
-        A large dump is no atomic snapshot: `on_change` reports foreign changes made meanwhile.
+        A large dump is not an atomic snapshot, but `on_change` reports changes that other programs make
+        during the dump. Raises Unreachable if the switch sends nothing for `timeout` seconds.
         """
         with self._channel(bridge) as channel, self._readable(bridge):
             return parse_flow_stats(everything(channel, timeout), self._sent.pop(bridge, None))
 
     def dump(self, bridge: str) -> FlowDump:
-        """Every flow of the bridge with its counters, owned or foreign. Raises Unreachable."""
+        """Return all flows of the bridge with their counters, including the flows of other programs.
+
+        Raises Unreachable if the switch does not reply.
+        """
         with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
             return FlowDump(everything(channel, self._limits.silence))
 
     def dump_tables(self, bridge: str, tables: Collection[int]) -> FlowDump:
-        """As `dump`, for these tables only. Raises Unreachable."""
+        """Return the flows in the given tables with their counters. Raises Unreachable."""
         with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
             return FlowDump(everything(channel, self._limits.silence, tables))
 
@@ -159,16 +180,19 @@ class OpenFlowDriver:
             return FlowDump(flows_of(channel, cookies, self._limits.silence))
 
     def read_of(self, bridge: str, cookies: Collection[int], timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
-        """The bridge's flows with these cookies, at a cost by their number alone. Raises Unreachable."""
+        """Read the bridge's flows that have the given cookies. Raises Unreachable.
+
+        The cost depends only on the number of selected flows, and not on the size of the flow tables.
+        """
         if not cookies:
             return ObservedFlows()
         with self._channel(bridge) as channel, self._readable(bridge):
             return parse_flow_stats(flows_of(channel, cookies, timeout), self._sent.pop(bridge, None))
 
     def counts(self, bridge: str, tables: Collection[int]) -> dict[int, tuple[int, int]]:
-        """(packets, bytes) of owned flows in these tables, summed by cookie.
+        """Return the packet and byte counts of vswitchctl's flows in the given tables, summed by cookie.
 
-        Deleted flows are included if `apply` was given their cookies as `counted`. Raises Unreachable.
+        The sums include deleted flows whose cookies were passed to `apply` as `counted`. Raises Unreachable.
         """
         with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
             totals = self._former.of(bridge)
@@ -179,27 +203,27 @@ class OpenFlowDriver:
         return totals
 
     def counters(self, bridge: str, tables: Collection[int]) -> BridgeCounts:
-        """Counters of the bridge's ports, flows per table, and the result of `counts` for these tables.
+        """Return a bridge's port counters, the size of each flow table, and the flow counters of `tables`.
 
-        A large table is read in portions. Raises Unreachable.
+        The flow counters are summed by cookie. A large table is read in several requests. Raises Unreachable.
         """
         ports: dict[int, PortCounts] = {}
         flows: dict[int, int] = {}
         with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
             rules = self._former.of(bridge)
-            first, second = channel.reserve(2)
-            channel.send([port_request(first) + table_request(second)])
-            for body in bodies(channel, first, self._limits.silence):
+            ports_xid, tables_xid = channel.reserve(2)
+            channel.send([port_request(ports_xid) + table_request(tables_xid)])
+            for body in bodies(channel, ports_xid, self._limits.silence):
                 ports.update(parse_port_stats(body))
-            for body in bodies(channel, second, self._limits.silence):
+            for body in bodies(channel, tables_xid, self._limits.silence):
                 add_table_counts(flows, body)
-            wanted = portions_of(flows, tables)
-            for body in in_turn(channel, wanted, self._limits.silence):
+            portions = portions_of(flows, tables)
+            for body in in_turn(channel, portions, self._limits.silence):
                 add_counts(rules, body)
         return BridgeCounts(ports, flows, rules, time.monotonic())
 
     def waiting_packets(self) -> tuple[int, int]:
-        """(packet-ins in the queue, packet-ins dropped from it since the start)."""
+        """Return the number of queued packet-ins and the total number that the queue has dropped."""
         return (0, 0) if self._packets is None else (self._packets.waiting, self._packets.dropped)
 
     def apply(
@@ -212,20 +236,23 @@ class OpenFlowDriver:
         *,
         blank: bool = False,
     ) -> list[FlowFailure]:
-        """Add (or replace) and remove flows in one atomic bundle; returns the flows that the switch refused.
+        """Add, replace and delete flows in one atomic bundle, and return the flows that the switch refused.
 
-        blank: the bridge has no owned flows yet, and is programmed faster in parts.
+        Set `blank` if the bridge has no flows of vswitchctl yet. The driver then sends several bundles, which
+        is faster. A flow is deleted only if its cookie marks it as a flow of vswitchctl. The driver saves the
+        counters of deleted flows whose cookies are in `counted`.
 
-        Only flows with our cookie magic are removed. `counts` keeps the counters of removed flows with the
-        cookies `counted`. Raises Unreachable, or ApplyError where the switch refuses without naming a flow.
+        Raises Unreachable if the session is lost, and ApplyError if the switch reports an error that belongs
+        to no single flow.
         """
         with self._channel(bridge) as channel, self._readable(bridge):
-            last = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
+            counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
             if blank:
-                self._sent[bridge] = add  # all of it is read next
+                # The next read returns the same flows, and saves memory by reusing these objects.
+                self._sent[bridge] = add
             refused = program(channel, add, remove, REPLY_TIMEOUT, progress or (lambda count: None), blank)
-            going = frozenset(remove) - {failure.key for failure in refused}
-            self._former.add(bridge, (flow for flow in last if flow.key in going))
+            deleted_keys = frozenset(remove) - {failure.key for failure in refused}
+            self._former.add(bridge, (flow for flow in counted_flows if flow.key in deleted_keys))
             return refused
 
     def forget_counts(self, cookies: Iterable[int]) -> None:
@@ -233,78 +260,85 @@ class OpenFlowDriver:
         self._former.forget(cookies)
 
     def rehearse(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
-        """Dry run: the flows that the switch would refuse, with the reason; none is applied.
+        """Return the flows that the switch would refuse, with the reasons, without installing any flow.
 
-        Raises Unreachable, or ApplyError where the switch does not support bundles.
+        Raises Unreachable if the session is lost, and ApplyError if the switch does not support bundles.
         """
         with self._channel(bridge, self._limits.turn) as channel:
             return rehearse(channel, flows, self._limits.silence)
 
     def rehearse_apart(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
-        """As `rehearse`, with a temporary session that triggers no callbacks."""
-        with self._apart(bridge) as alone:
-            return alone.rehearse(bridge, flows)
+        """Return the flows that the switch would refuse, using a temporary session without callbacks."""
+        with self._apart(bridge) as driver:
+            return driver.rehearse(bridge, flows)
 
     def read_apart(self, bridge: str) -> ObservedFlows:
-        """As `read`, with a temporary session that triggers no callbacks."""
-        with self._apart(bridge) as alone:
-            return alone.read(bridge)
+        """Read all flows of the bridge, using a temporary session without callbacks."""
+        with self._apart(bridge) as driver:
+            return driver.read(bridge)
 
     @contextlib.contextmanager
     def _apart(self, bridge: str) -> Iterator[OpenFlowDriver]:
-        with contextlib.closing(OpenFlowDriver(self._doors, limits=self._limits)) as alone:
-            alone.connect([bridge])
-            yield alone
+        with contextlib.closing(OpenFlowDriver(self._doors, limits=self._limits)) as driver:
+            driver.connect([bridge])
+            yield driver
 
     def ports(self, bridge: str) -> dict[str, int]:
-        """Name -> OpenFlow number of every port. Raises Unreachable, ApplyError."""
+        """Map the name of each port to its OpenFlow port number. Raises Unreachable or ApplyError."""
         with self._channel(bridge) as channel, self._readable(bridge):
             bodies = ask(channel, port_names_request, REPLY_TIMEOUT, "ports")
             return {name: number for body in bodies for name, number in parse_port_names(body)}
 
     def read_meters(self, bridge: str) -> ObservedMeters:
-        """Every meter of the bridge. Raises Unreachable, or ApplyError where its datapath has none."""
+        """Read all meters of the bridge.
+
+        Raises Unreachable if the session is lost, and ApplyError if the datapath does not support meters.
+        """
         with self._channel(bridge) as channel:
             return read_meters(channel, REPLY_TIMEOUT)
 
     def apply_meters(
         self, bridge: str, put: Mapping[int, MeterValue], present: Collection[int], remove: Collection[int]
     ) -> dict[int, str]:
-        """Add or modify (those in `present`) and remove meters: id -> why the switch refused it.
+        """Add, modify and delete meters, and return the error for each meter ID that the switch refused.
 
-        Removing a meter deletes the flows that still use it. Raises Unreachable.
+        A meter in `put` is modified if its ID is in `present`, and is added otherwise. Deleting a meter also
+        deletes the flows that still use the meter. Raises Unreachable.
         """
         with self._channel(bridge) as channel:
             return program_meters(channel, put, present, remove, REPLY_TIMEOUT)
 
     def meter_counts(self, bridge: str) -> dict[int, MeterCount]:
-        """Counters of the bridge's meters, by id. Raises Unreachable, ApplyError."""
+        """Return the counters of the bridge's meters, keyed by meter ID. Raises Unreachable or ApplyError."""
         with self._channel(bridge, self._limits.turn) as channel:
             return read_meter_counts(channel, self._limits.silence)
 
     def queue_counts(self, bridge: str) -> dict[tuple[int, int], QueueCount]:
-        """Counters of the queues of the bridge's ports, by port and queue. Raises Unreachable, ApplyError."""
+        """Return the bridge's queue counters, keyed by port and queue. Raises Unreachable or ApplyError."""
         with self._channel(bridge, self._limits.turn) as channel:
             return read_queue_counts(channel, self._limits.silence)
 
     def send_packets(self, bridge: str, packets: Iterable[Packets]) -> None:
-        """Send packet-outs that the switch processes as received frames; returns once it has taken them.
+        """Send batches of packet-outs, and wait until the switch has processed all batches.
 
-        Errors of single frames are not reported. Raises Unreachable.
+        Errors for individual packets are not reported. Raises Unreachable.
         """
         with self._channel(bridge) as channel:
             (xid,) = channel.reserve(1)
-            channel.send(buffer for some in packets for buffer in packet_outs(some))
+            channel.send(buffer for batch in packets for buffer in packet_outs(batch))
             channel.send([barrier(xid)])
             list(channel.replies(xid, REPLY_TIMEOUT))
 
     def send_frames(self, bridge: str, frames: Iterable[PacketOut]) -> None:
-        """Send packet-outs. Returns at once; they are lost where there is no session."""
+        """Send packet-outs without waiting for a result. The frames are lost if the bridge has no session."""
         self._send_packet(bridge, b"".join(map(packet_out, frames)))
 
     @contextlib.contextmanager
     def listening(self, opcode: int, listener: Callable[[PacketIn], None]) -> Iterator[None]:
-        """Pass the packet-ins of an opcode to a function, which must not block. One listener is allowed."""
+        """Pass the packet-ins with the given opcode to `listener` while the context is active.
+
+        The listener must not block. Each opcode can have only one listener.
+        """
         listeners = {} if self._packets is None else self._packets.listeners
         listeners[opcode] = listener
         try:
@@ -313,26 +347,31 @@ class OpenFlowDriver:
             del listeners[opcode]
 
     def flush_connections(self, bridge: str, connections: Collection[Connection]) -> None:
-        """Delete the conntrack entries of these connections; one that is gone already is no error.
+        """Delete the conntrack entries of the given connections, and ignore entries that no longer exist.
 
-        Raises Unreachable, or ApplyError where the switch refuses.
+        Raises Unreachable if the session is lost, and ApplyError if the switch refuses.
         """
         self._flush(bridge, flush_connection, connections, "delete a connection")
 
     def flush_zones(self, bridge: str, zones: Collection[int]) -> None:
-        """Delete all entries of these conntrack zones of the bridge's datapath.
+        """Delete all entries of the given conntrack zones in the bridge's datapath.
 
-        Raises Unreachable, or ApplyError where the switch refuses.
+        Raises Unreachable if the session is lost, and ApplyError if the switch refuses.
         """
         self._flush(bridge, flush_zone, zones, "flush a conntrack zone")
 
     def _flush(self, bridge: str, request: Callable[[int, T], bytes], what: Collection[T], does: str) -> None:
-        """request: makes the message for one of `what`. does: what the error says that the switch refuses."""
+        """Send a conntrack flush request for each item in `what`, and wait for the switch.
+
+        `request` builds the message for one item. `does` names the operation in the error message.
+        """
         with self._channel(bridge) as channel:
             xids = channel.reserve(len(what) + 1)
-            requests = [request(xid, flush_xid) for xid, flush_xid in zip(xids, what, strict=False)]
+            requests = [request(xid, item) for xid, item in zip(xids, what, strict=False)]
             channel.send([b"".join(requests) + barrier(xids[-1])])
-            errors = [r for r in channel.replies(xids[-1], REPLY_TIMEOUT) if r.kind == MessageType.ERROR]
+            errors = [
+                reply for reply in channel.replies(xids[-1], REPLY_TIMEOUT) if reply.kind == MessageType.ERROR
+            ]
         if errors:
             raise ApplyError(
                 f"bridge '{bridge}' refused the request to {does}. The OpenFlow error is: "
@@ -340,12 +379,12 @@ class OpenFlowDriver:
             )
 
     def close(self) -> None:
-        """End all sessions and their threads."""
+        """Close all OpenFlow sessions and stop their threads."""
         self._sessions.close()
         if self._packets is not None:
             self._packets.close()
 
-    # -- called by the sessions --------------------------------------------------------------------------
+    # The session threads call the following three methods.
 
     def session_up(self, bridge: str, send: Send) -> None:
         packets = self._packets
@@ -354,7 +393,8 @@ class OpenFlowDriver:
         channel.monitor()
         if packets is not None:
             channel.ask_for_packets()
-        # Before waiting callers get the session: else this would make them read a second time.
+        # The change is reported before waiting callers get the session. A later report would make these
+        # callers read the flows a second time.
         self._on_change(bridge)
         with self._changed:
             self._channels[bridge] = channel
@@ -374,8 +414,6 @@ class OpenFlowDriver:
         channel = self._channels.get(bridge)
         return channel is not None and channel.message(kind, xid, data)
 
-    # -- inside ------------------------------------------------------------------------------------------
-
     def _send_packet(self, bridge: str, packet_out: bytes) -> None:
         with self._changed:
             channel = self._channels.get(bridge)
@@ -384,7 +422,10 @@ class OpenFlowDriver:
 
     @contextlib.contextmanager
     def _channel(self, bridge: str, turn: float = -1) -> Iterator[Channel]:
-        """The bridge's session, locked for one thread. turn: see `Limits`. Raises Unreachable."""
+        """Yield the bridge's session, locked for the calling thread. Raises Unreachable.
+
+        `turn` is the number of seconds to wait for the lock, or -1 for no limit.
+        """
         deadline = time.monotonic() + SESSION_TIMEOUT
         with self._changed:
             lock = self._locks.get(bridge)
@@ -403,10 +444,10 @@ class OpenFlowDriver:
             lock.release()
 
     def _no_session(self, bridge: str) -> Unreachable:
-        trouble = self._sessions.trouble(bridge)
+        reason = self._sessions.trouble(bridge)
         message = f"there is no OpenFlow session with bridge '{bridge}' at {self._doors.where(bridge)}"
         return Unreachable(
-            f"{message}: {trouble}" if trouble else message,
+            f"{message}: {reason}" if reason else message,
             "check that ovs-vswitchd is running and that the bridge's protocols include OpenFlow14",
         )
 

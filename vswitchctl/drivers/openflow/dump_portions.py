@@ -1,8 +1,9 @@
-"""Divide a flow dump into portions, so that the switch keeps forwarding meanwhile.
+"""Divide a flow dump into portions, so that the switch keeps forwarding packets during the dump.
 
-On the userspace datapath one thread of ovs-vswitchd answers requests and fetches packets from kernel devices:
-while it lists 100,000 flows, nothing is forwarded. So a large bridge is dumped table by table, and a large
-table by some bits of the cookie. The portions cover all values of these bits, and so foreign flows, too.
+On the userspace datapath, the same thread of ovs-vswitchd serves OpenFlow requests and reads packets from
+kernel devices. That thread forwards nothing while it lists 100,000 flows. A large bridge is therefore dumped
+table by table, and a large table is divided by some bits of the cookie. The portions cover all values of
+these bits, so the dump also includes the flows of other programs.
 """
 
 from __future__ import annotations
@@ -23,30 +24,45 @@ from vswitchctl.errors import ApplyError
 from vswitchctl.pipeline.cookies import RULE_BITS
 
 ALL_TABLES = 0xFF
-"""OFPTT_ALL, OpenFlow 1.4.1 section 7.3.4.1."""
+"""The table number that selects all tables (OFPTT_ALL, OpenFlow 1.4.1 section 7.3.4.1)."""
 
 PORTION = 6000
-"""Maximum number of flows in a portion where cookies divide evenly; ovs-vswitchd lists them in about 13 ms.
-Smaller portions cost it more in all, as it walks the whole table for each."""
+"""The maximum number of flows in one portion of a dump, if the cookies are evenly distributed.
+
+ovs-vswitchd lists this many flows in about 13 ms. Smaller portions would increase the total time, because
+ovs-vswitchd scans the whole table for each portion.
+"""
 
 MOST_BITS = 8
-"""Maximum number of cookie bits that divide a table: ovs-vswitchd walks all of it for each portion."""
+"""The maximum number of cookie bits that are used to divide a table into portions.
+
+The number is limited because ovs-vswitchd scans the whole table for each portion.
+"""
 
 _BITS = tuple(1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair)
-"""Bits of a cookie in the order in which they divide: of the owner's hash and the rule's number in turn."""
+"""The cookie bits that divide a table into portions, in the order of their use.
+
+The bits come alternately from two cookie fields, the owner hash and the rule number.
+"""
 
 REST = 0.5
-"""Pause between two portions of a dump, as a part of the time that the reply took. ovs-vswitchd then forwards
-what came meanwhile. A socket buffer holds some hundred packets of a port, which take it less than 1 ms."""
+"""The pause between two portions of a dump, as a fraction of the time that the last reply took.
+
+During the pause, ovs-vswitchd forwards the packets that have queued up. A port's socket buffer holds a few
+hundred packets, which ovs-vswitchd forwards in less than 1 ms.
+"""
 
 LONGEST_REST = 0.01
-"""Maximum pause in seconds: some hundred turns of ovs-vswitchd's main loop."""
+"""The maximum pause between two portions of a dump, in seconds.
+
+ovs-vswitchd runs its main loop a few hundred times in this period.
+"""
 
 _MULTIPART_BODY = HEADER.size + 8
 
 
 class Portion(NamedTuple):
-    """The flows of a table with these bits in the cookie where the mask has ones."""
+    """A part of a flow dump, which has the flows in `table` whose cookies match `cookie` under `mask`."""
 
     table: int = ALL_TABLES
     cookie: int = 0
@@ -54,14 +70,14 @@ class Portion(NamedTuple):
 
 
 def portions(counts: Mapping[int, int]) -> list[Portion]:
-    """The portions of all flows. counts: table -> number of flows, of every table that has any."""
+    """Divide a dump of all flows into portions. `counts` has the number of flows in each non-empty table."""
     if sum(counts.values()) <= PORTION:
         return [Portion()]
     return portions_of(counts, counts)
 
 
 def portions_of(counts: Mapping[int, int], tables: Collection[int]) -> list[Portion]:
-    """The portions of these tables."""
+    """Divide a dump of the given tables into portions. `counts` has the number of flows in each table."""
     selected = {table: flows for table, flows in counts.items() if table in tables}
     return [portion for table, flows in sorted(selected.items()) for portion in _of_table(table, flows)]
 
@@ -87,9 +103,10 @@ def add_table_counts(counts: dict[int, int], body: bytes) -> None:
 
 
 def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> Iterator[bytes]:
-    """The body of each multipart reply, up to the last part of that to `last`.
+    """Yield the body of each multipart reply until the request with the xid `last` is complete.
 
-    Raises Unreachable, ApplyError where the switch refuses, MalformedReplyError.
+    Raises Unreachable if the switch does not reply, ApplyError if the switch refuses the request, and
+    MalformedReplyError if a reply is invalid.
     """
     for reply in channel.replies(last, timeout):
         if reply.kind == MessageType.ERROR:
@@ -104,29 +121,29 @@ def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> 
 
 
 def in_turn(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
-    """The bodies of the replies for all portions, requested one by one, with pauses for forwarding.
+    """Request the portions of a flow dump one at a time, and yield the bodies of the replies.
 
-    ovs-vswitchd handles up to 50 requests before it polls its ports again (ofproto/connmgr.c), and then
-    takes 32 packets of each port (NETDEV_MAX_BURST). So only one request is in flight, and after its
-    reply follows a pause, see REST. The caller gets the bodies during the pause, and what is left of them
-    while the switch lists the next portion.
+    ovs-vswitchd handles up to 50 requests before it polls its ports again (ofproto/connmgr.c), and then reads
+    32 packets from each port (NETDEV_MAX_BURST). To keep packets flowing, only one request is pending at a
+    time, and a pause follows each reply. The caller processes the bodies during the pause and while the
+    switch lists the next portion.
     """
-    rested, found = 0.0, deque[bytes]()
+    pause_end, pending_bodies = 0.0, deque[bytes]()
     for xid, portion in zip(channel.reserve(len(wanted)), wanted, strict=True):
-        while found and time.monotonic() < rested:
-            yield found.popleft()
-        channel.rest(rested - time.monotonic())
-        sent = time.monotonic()
+        while pending_bodies and time.monotonic() < pause_end:
+            yield pending_bodies.popleft()
+        channel.rest(pause_end - time.monotonic())
+        sent_at = time.monotonic()
         channel.send([flow_request(xid, *portion)])
-        yield from found
-        found = deque(bodies(channel, xid, timeout))
-        answered = time.monotonic()
-        rested = answered + min((answered - sent) * REST, LONGEST_REST)
-    yield from found
+        yield from pending_bodies
+        pending_bodies = deque(bodies(channel, xid, timeout))
+        replied_at = time.monotonic()
+        pause_end = replied_at + min((replied_at - sent_at) * REST, LONGEST_REST)
+    yield from pending_bodies
 
 
 def everything(channel: Channel, timeout: float, tables: Collection[int] | None = None) -> Iterator[bytes]:
-    """All flows, or those of these tables, in portions."""
+    """Dump the flows of `tables`, or of all tables, in portions, and yield the bodies of the replies."""
     xid = channel.reserve(1).start
     channel.send([table_request(xid)])
     counts: dict[int, int] = {}
@@ -137,8 +154,8 @@ def everything(channel: Channel, timeout: float, tables: Collection[int] | None 
 
 
 def flows_of(channel: Channel, cookies: Collection[int], timeout: float) -> Iterator[bytes]:
-    """The flows with these cookies."""
+    """Request the flows that have the given cookies, and return the bodies of the replies."""
     xids = channel.reserve(len(cookies))
-    wanted = zip(xids, sorted(cookies), strict=True)
-    channel.send([b"".join(flow_request(x, ALL_TABLES, c, WHOLE_COOKIE) for x, c in wanted)])
+    requests = zip(xids, sorted(cookies), strict=True)
+    channel.send([b"".join(flow_request(xid, ALL_TABLES, cookie, WHOLE_COOKIE) for xid, cookie in requests)])
     return bodies(channel, xids[-1], timeout)

@@ -1,4 +1,4 @@
-"""OpenFlow connections to remote switches: by TLS, or plain TCP where a topology declares that."""
+"""Open OpenFlow connections to remote switches over TLS, or over plain TCP if the topology says so."""
 
 from __future__ import annotations
 
@@ -19,26 +19,33 @@ from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.time_scale import scaled
 
 CONNECT_SECONDS: Final = scaled(5.0)
-"""Timeout of a TCP connection, and then of the TLS handshake."""
+"""The timeout in seconds for opening a TCP connection, and separately for the TLS handshake."""
 
 KEEPALIVE: Final = {socket.TCP_KEEPIDLE: 5, socket.TCP_KEEPINTVL: 2, socket.TCP_KEEPCNT: 3}
-"""TCP keepalive: seconds of silence until the first probe, seconds between probes, their number: tcp(7)."""
+"""The TCP keepalive options for connections to remote switches (see tcp(7)).
+
+The options set the idle seconds before the first probe, the seconds between probes, and the number of probes.
+"""
 
 GONE_AFTER_MS: Final = 10_000
-"""How long sent data may stay unacknowledged until the connection ends: TCP_USER_TIMEOUT, tcp(7)."""
+"""The connection is closed if sent data stays unacknowledged this long (TCP_USER_TIMEOUT in tcp(7))."""
 
 Result = TypeVar("Result")
 
 
 class RemoteTransports:
-    """Endpoints of a remote switch. sessions: bridge -> 'ssl:ADDRESS:PORT'. directory: see `Identity`."""
+    """Opens connections to the bridges of a remote switch.
+
+    `sessions` maps each bridge to an address such as 'ssl:ADDRESS:PORT'. `directory` is the directory from
+    which `Identity` loads the TLS files.
+    """
 
     def __init__(self, sessions: Mapping[str, str], directory: Path) -> None:
         self.sessions = sessions
         self._directory = directory
 
     def connect(self, bridge: str) -> socket.socket | TlsSocket:
-        """See `vswitchctl.drivers.openflow.session.Doors`."""
+        """Return a TCP or TLS socket that is connected to the bridge. Raises OSError."""
         if bridge not in self.sessions:
             raise ConnectionAbortedError("the bridge is no longer declared in a topology")
         address, identity = parse_server_address(self.sessions[bridge]), Identity(self._directory)
@@ -51,12 +58,12 @@ class RemoteTransports:
             raise
 
     def where(self, bridge: str) -> str:
-        """See `vswitchctl.drivers.openflow.session.Doors`."""
+        """Return the bridge's OpenFlow address, for use in messages."""
         return self.sessions.get(bridge, "no endpoint")
 
 
 def _watch(raw: socket.socket) -> None:
-    """Detect a dead peer by TCP keepalive."""
+    """Enable TCP keepalive and a timeout for unacknowledged data, so that a dead peer is detected."""
     raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in KEEPALIVE.items():
         raw.setsockopt(socket.IPPROTO_TCP, option, value)
@@ -64,7 +71,7 @@ def _watch(raw: socket.socket) -> None:
 
 
 def _secured(raw: socket.socket, address: str, identity: Identity) -> TlsSocket:
-    """TLS on a connected socket. Raises OSError."""
+    """Perform the TLS handshake on a connected socket, and return the TLS socket. Raises OSError."""
     try:
         wrapped = identity.context().wrap_socket(raw, server_hostname=address, do_handshake_on_connect=False)
         secured = TlsSocket(wrapped, identity)
@@ -80,9 +87,9 @@ def _secured(raw: socket.socket, address: str, identity: Identity) -> TlsSocket:
 
 
 class TlsSocket:
-    """A TLS socket for an OpenFlow session, which one thread reads while another writes.
+    """A TLS socket for an OpenFlow session, which one thread reads while another thread writes.
 
-    OpenSSL allows one call at a time on a connection, so neither may block inside it.
+    OpenSSL allows only one call at a time on a connection, so neither thread may block inside OpenSSL.
     """
 
     def __init__(self, sock: ssl.SSLSocket, identity: Identity) -> None:
@@ -94,11 +101,14 @@ class TlsSocket:
 
     @property
     def failure(self) -> str:
-        """Why the peer ended the connection, '' if unknown. In TLS 1.3 it may refuse after the handshake."""
+        """Return why the switch closed the connection, or '' if the reason is unknown.
+
+        With TLS 1.3, the switch may still reject the connection after the handshake.
+        """
         return self._identity.describe_failure("the switch")
 
     def settimeout(self, seconds: float | None) -> None:
-        """Set the timeout of each later call."""
+        """Set the timeout for each later operation on the socket."""
         self._timeout = seconds
 
     def setsockopt(self, level: int, option: int, value: int) -> None:
@@ -106,43 +116,48 @@ class TlsSocket:
         self._sock.setsockopt(level, option, value)
 
     def handshake(self) -> None:
-        """Raises ssl.SSLError, TimeoutError, OSError."""
+        """Perform the TLS handshake. Raises ssl.SSLError, TimeoutError or OSError."""
         self._once(self._sock.do_handshake)
 
     def recv(self, size: int) -> bytes:
-        """Up to `size` bytes, b'' at the end. Raises TimeoutError, OSError."""
+        """Receive up to `size` bytes, or b'' if the connection is closed. Raises TimeoutError or OSError."""
         try:
             return self._once(partial(self._sock.recv, size))
-        except ssl.SSLError as error:  # os-ken would retry the read
+        # os-ken would retry the read after an SSLError, so a different exception is raised.
+        except ssl.SSLError as error:
             self._identity.note(error)
             raise ConnectionAbortedError(self.failure) from error
 
     def sendall(self, data: bytes | bytearray) -> None:
-        """Raises TimeoutError where nothing can be sent for too long, OSError."""
+        """Send all data. Raises TimeoutError if sending stalls, and OSError if the connection fails."""
         unsent = memoryview(data)
         while unsent:
             unsent = unsent[self._once(partial(self._sock.send, unsent)) :]
 
     def _once(self, call: Callable[[], Result]) -> Result:
-        """Retry a non-blocking call until it succeeds; waits outside of OpenSSL. Raises TimeoutError."""
+        """Retry a non-blocking OpenSSL call until it succeeds, or raise TimeoutError.
+
+        Between attempts, the method waits for the socket without holding the lock.
+        """
         deadline = None if self._timeout is None else time.monotonic() + self._timeout
         while True:
             with self._lock:
                 try:
                     return call()
                 except ssl.SSLWantReadError:
-                    wanted = select.POLLIN
+                    poll_event = select.POLLIN
                 except ssl.SSLWantWriteError:
-                    wanted = select.POLLOUT
-            self._wait(wanted, deadline)
+                    poll_event = select.POLLOUT
+            self._wait(poll_event, deadline)
 
     def shutdown(self, _how: int) -> None:
-        """Shut down both directions, for both threads at once: TLS has no half-closed connections."""
-        # SSLSocket.shutdown would drop the TLS state, so that later reads took ciphertext for plain text.
+        """Shut down the socket for both reading and writing, because TLS has no half-closed connections."""
+        # SSLSocket.shutdown would discard the TLS state, and later reads would then return ciphertext as
+        # data.
         socket.socket.shutdown(self._sock, socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """Shut down and close."""
+        """Shut down and close the socket."""
         with contextlib.suppress(OSError):
             self.shutdown(socket.SHUT_RDWR)
         self._sock.close()

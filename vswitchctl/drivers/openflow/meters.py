@@ -1,6 +1,7 @@
-"""Meters (rate limits) of a bridge: read, added and modified before the flows that use them, removed after.
+"""Read and change the OpenFlow meters (rate limits) of a bridge.
 
-Bytes from a switch are untrusted: every length is checked before it is used.
+A meter must be added or modified before the flows that use it, and deleted after these flows. Data from a
+switch is untrusted, so the parsers check every length before they use it.
 """
 
 from __future__ import annotations
@@ -28,14 +29,19 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.meter import MeterValue, is_ours
 
 _CONFIG = Struct(ofp.OFP_METER_CONFIG_PACK_STR)
-"""The length, flags and ID of a meter. Its bands remain bytes, because the diff compares them as bytes."""
+"""The header of ofp_meter_config, which has the length, the flags and the ID of a meter.
+
+The meter's bands are not decoded, because desired and observed bands are compared as bytes.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedMeters:
-    """A bridge's meters. owned: with ids in our range. foreign: all others, except virtual meters.
+    """The meters that exist in a bridge.
 
-    most: the highest id that its datapath takes; 0 where it has no meters.
+    `owned` has the meters with IDs in vswitchctl's range. `foreign` has all other meters, except virtual
+    meters. `most` is the highest meter ID that the datapath accepts, or 0 if the datapath does not support
+    meters.
     """
 
     owned: Mapping[int, MeterValue] = field(default_factory=dict)
@@ -44,7 +50,7 @@ class ObservedMeters:
 
 
 def parse_meter_config(bodies: Iterable[bytes], most: int = 0) -> ObservedMeters:
-    """The meters in multipart bodies. Raises MalformedReplyError on invalid lengths."""
+    """Parse the meters in multipart replies. Raises MalformedReplyError if a length is invalid."""
     owned: dict[int, MeterValue] = {}
     foreign: dict[int, MeterValue] = {}
     for body in bodies:
@@ -58,7 +64,7 @@ def parse_meter_config(bodies: Iterable[bytes], most: int = 0) -> ObservedMeters
 
 
 def read_meters(channel: Channel, timeout: float) -> ObservedMeters:
-    """Every meter of the channel's bridge, and the highest possible id. Raises Unreachable, ApplyError."""
+    """Read all meters of a bridge and the highest possible meter ID. Raises Unreachable or ApplyError."""
     try:
         (features,) = ask(channel, meter_features_request, timeout)
         has_meters = len(features) >= ofp.OFP_METER_FEATURES_SIZE
@@ -71,7 +77,7 @@ def read_meters(channel: Channel, timeout: float) -> ObservedMeters:
 def ask(
     channel: Channel, request: Callable[[int], bytes], timeout: float, what: str = "meters"
 ) -> list[bytes]:
-    """Send a multipart request and return the bodies of its replies. Raises Unreachable, ApplyError."""
+    """Send a multipart request and return the bodies of its replies. Raises Unreachable or ApplyError."""
     xid = channel.reserve(1).start
     channel.send([request(xid)])
     return list(bodies(channel, xid, timeout, what))
@@ -84,7 +90,10 @@ def program_meters(
     remove: Collection[int],
     timeout: float,
 ) -> dict[int, str]:
-    """Add, modify and remove meters; id -> why the switch refused it. Raises Unreachable."""
+    """Add, modify and delete meters, and return the error for each meter ID that the switch refused.
+
+    Raises Unreachable if the switch does not reply.
+    """
     ids = [*put, *remove]
     xids = channel.reserve(len(ids) + 1)
     messages = [

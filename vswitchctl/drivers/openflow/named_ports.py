@@ -1,4 +1,4 @@
-"""Existing bridges and ports of a switch without OVSDB access, found by name over OpenFlow."""
+"""Look up existing bridges and ports by name over OpenFlow, for a switch without OVSDB access."""
 
 from __future__ import annotations
 
@@ -23,10 +23,11 @@ Progress = Callable[[int], None]
 
 
 class NamedPorts:
-    """Replaces `OvsdbDriver` for such a switch. Only flows and meters are created there.
+    """A replacement for `OvsdbDriver` for a switch without OVSDB access.
 
-    The bridges and ports in use are kept in memory alone. known: bridges that a topology used before the
-    daemon started; their flows are deleted once no topology names them.
+    vswitchctl creates only flows and meters on such a switch, and records the bridges and ports in use only
+    in memory. `known` has the bridges that a topology used before the daemon started. The flows of these
+    bridges are deleted when no topology declares the bridges any more.
     """
 
     version = ""
@@ -43,11 +44,14 @@ class NamedPorts:
 
     @property
     def connected(self) -> bool:
-        """Whether there is a session with each bridge."""
+        """Return whether every bridge has an OpenFlow session."""
         return all(map(self._openflow.connected, self.bridges))
 
     def read(self) -> ObservedOvs:
-        """Bridges and ports in use; the same object while nothing changes. Raises Unreachable, ApplyError."""
+        """Return the bridges and ports that topologies use. Raises Unreachable or ApplyError.
+
+        If nothing has changed, the result is the same object as in the previous call.
+        """
         for bridge in self.bridges:
             self._openflow.reach(bridge)
             if bridge not in self._numbers:
@@ -60,14 +64,18 @@ class NamedPorts:
             return self._observed
 
     def forget(self, bridge: str) -> None:
-        """Invalidate the port numbers of a bridge."""
+        """Discard the cached port numbers of a bridge."""
         with self._lock:
             self._numbers.pop(bridge, None)
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
-        """Note ports and bridges as used or unused; clear an unused bridge. Raises Unreachable."""
+        """Record which bridges and ports are in use, and return the changes that failed.
+
+        If a bridge is no longer used, vswitchctl's flows and meters are deleted from the bridge. Raises
+        Unreachable.
+        """
         failures = []
-        for change in sorted(changes, key=lambda one: one.action is not Action.REMOVE):
+        for change in sorted(changes, key=lambda change: change.action is not Action.REMOVE):
             try:
                 self._change(change)
             except (Conflict, ApplyError) as error:
@@ -79,7 +87,7 @@ class NamedPorts:
         return failures
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """The OpenFlow numbers of the ports in these changes."""
+        """Return the OpenFlow port numbers of the ports that the changes affect."""
         return {
             change.key: self._numbers[change.key.bridge][change.key.name]
             for change in changes
@@ -87,20 +95,20 @@ class NamedPorts:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Returns without waiting: every existing port has a number."""
+        """Return the OpenFlow port numbers without waiting, because every existing port has a number."""
         ofports = self.read().ofports
         return {key: ofports[key] for key in keys if key in ofports}
 
     def wait_applied(self, timeout: float) -> bool:
-        """Always True: no ovs-vswitchd has to apply database changes."""
+        """Return True immediately, because a switch without OVSDB access has no database changes to apply."""
         return True
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
-        """Do nothing, because timeouts are configured in OVSDB."""
+        """Do nothing, because conntrack timeouts can be configured only through OVSDB."""
         return TimeoutResult()
 
     def queues(self, bridges: Collection[str]) -> tuple[PortQueue, ...]:
-        """Always empty: queues are configured in OVSDB."""
+        """Return no queues, because queues can be configured only through OVSDB."""
         return ()
 
     def _change(self, change: Change) -> None:
@@ -108,7 +116,8 @@ class NamedPorts:
             case Change(kind=Kind.PORT, action=Action.REMOVE, key=PortKey() as key):
                 self._used.ports.pop(key, None)
             case Change(kind=Kind.BRIDGE, action=Action.REMOVE, key=str(name)):
-                if name in self.bridges:  # else it has another name by now
+                # A bridge that is missing from `self.bridges` has been renamed, so its flows must stay.
+                if name in self.bridges:
                     self._clear(name)
                 self._used.bridges.pop(name, None)
             case Change(kind=Kind.BRIDGE, key=str(name), desired=OvsBridgeSpec() as spec):
@@ -129,7 +138,7 @@ class NamedPorts:
                 self._used.ports[key] = spec
 
     def _clear(self, bridge: str) -> None:
-        """Delete owned flows and meters, which would otherwise go with a deleted bridge."""
+        """Delete vswitchctl's flows and meters from a bridge, because the bridge itself cannot be deleted."""
         refused = self._openflow.apply(bridge, {}, list(self._openflow.read(bridge).owned))
         if refused:
             raise ApplyError(
@@ -139,7 +148,7 @@ class NamedPorts:
         self._openflow.apply_meters(bridge, {}, (), sorted(meters))
 
     def _look(self) -> ObservedOvs:
-        """The observed state; call this with the lock held."""
+        """Build the observed state of the bridges and ports. The caller must hold the lock."""
         bridges, ports = dict(self._used.bridges), dict(self._used.ports)
         ofports = {
             PortKey(bridge, name): number

@@ -1,6 +1,6 @@
-"""Parse flow statistics: the observed flows of a bridge, and flow dumps with counters.
+"""Parse OpenFlow flow statistics into the flows of a bridge, with or without counters.
 
-Bytes from a switch are untrusted: every length is checked before it is used.
+Data from a switch is untrusted, so the parsers check every length before they use it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC, MASK
 
 _STATS_HEAD = 48
-"""Bytes of ofp_flow_stats before its match."""
+"""The number of bytes that precede the match in an ofp_flow_stats structure."""
 
 
 class MalformedReplyError(ValueError):
@@ -27,21 +27,22 @@ class MalformedReplyError(ValueError):
 
 
 def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tuple[int, int, Sequence[Any]]]:
-    """(offset, end, values of the head) of each record of a multipart body, one behind the other.
+    """Yield the start offset, end offset and header values of each record in a multipart reply.
 
-    place: that of the length among the values. Raises MalformedReplyError on invalid lengths.
+    `head` is the format of a record's header, and `place` is the index of the length field in that header.
+    Raises MalformedReplyError if a length is invalid.
     """
     offset = 0
     while offset < len(body):
-        left = len(body) - offset
-        if left < head.size:
+        remaining = len(body) - offset
+        if remaining < head.size:
             raise MalformedReplyError(
-                f"the last {left} bytes of the reply are too short for an {name} structure"
+                f"the last {remaining} bytes of the reply are too short for an {name} structure"
             )
         values = head.unpack_from(body, offset)
-        if not head.size <= values[place] <= left:
+        if not head.size <= values[place] <= remaining:
             raise MalformedReplyError(
-                f"an {name} structure has the invalid length of {values[place]} bytes ({left} bytes "
+                f"an {name} structure has the invalid length of {values[place]} bytes ({remaining} bytes "
                 "remain in the reply)"
             )
         yield offset, offset + values[place], values
@@ -49,16 +50,17 @@ def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tu
 
 
 def record_heads(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[bytes]:
-    """Yield each record without its properties, for a parser of os-ken. The arguments are as for `records`.
+    """Yield the fixed-size header of each record in a multipart reply, for an os-ken parser.
 
-    The parsers of os-ken do not check lengths, and spend most of their time on properties that we do not use.
+    The parsers of os-ken do not check lengths, and would spend most of their time on trailing properties that
+    vswitchctl does not use. `records` describes the arguments.
     """
     return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, place))
 
 
 @dataclass(frozen=True, slots=True)
 class FlowFailure:
-    """A flow that the switch refused; the rest of its change was applied."""
+    """A flow that the switch refused. The other flows of the same update were applied."""
 
     key: FlowKey
     message: str
@@ -66,7 +68,11 @@ class FlowFailure:
 
 @dataclass(frozen=True, slots=True)
 class ObservedFlows:
-    """A bridge's flows. owned: with our cookie magic. foreign: others. learned: number of learned ones."""
+    """The flows that exist in a bridge.
+
+    `owned` has the flows whose cookies mark them as flows of vswitchctl. `foreign` has the flows of other
+    programs. `learned` is the number of flows that learn actions have created.
+    """
 
     owned: FlowTable = field(default_factory=dict)
     foreign: FlowTable = field(default_factory=dict)
@@ -74,13 +80,13 @@ class ObservedFlows:
 
 
 _COUNTS = Struct(">H22xQQQ")
-"""ofp_flow_stats again: length, cookie, packets, bytes."""
+"""This format extracts the length, cookie, packet count and byte count from ofp_flow_stats."""
 
 
 def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
-    """Add (packets, bytes) of the owned flows in a multipart body to the counters by cookie.
+    """Add the packet and byte counts of vswitchctl's flows in a multipart reply to `counts`.
 
-    Raises MalformedReplyError on invalid lengths.
+    `counts` is keyed by cookie. Raises MalformedReplyError if a length is invalid.
     """
     offset = 0
     while offset < len(body):
@@ -89,22 +95,23 @@ def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
                 f"the last {len(body) - offset} bytes of the reply are too short for an ofp_flow_stats "
                 "structure"
             )
-        length, cookie, packets, octets = _COUNTS.unpack_from(body, offset)
+        length, cookie, packets, byte_count = _COUNTS.unpack_from(body, offset)
         if not _STATS_HEAD + 8 <= length <= len(body) - offset:
             raise MalformedReplyError(
                 f"a flow has the invalid length of {length} bytes ({len(body) - offset} bytes remain in "
                 "the reply)"
             )
         if cookie & MASK == MAGIC:
-            former = counts.get(cookie, (0, 0))
-            counts[cookie] = former[0] + packets, former[1] + octets
+            previous = counts.get(cookie, (0, 0))
+            counts[cookie] = previous[0] + packets, previous[1] + byte_count
         offset += length
 
 
 def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> ObservedFlows:
-    """The flows in multipart bodies. Raises MalformedReplyError on invalid lengths.
+    """Parse the flows in multipart replies. Raises MalformedReplyError if a length is invalid.
 
-    sent: flows that are probably there. Those that are have its bytes, of which there is no second copy then.
+    `sent` has the flows that the bridge is expected to contain. To save memory, the result reuses the objects
+    in `sent` for all flows that match.
     """
     missing = dict(sent or {})
     owned: FlowTable = {}
@@ -131,7 +138,8 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = stop
     if sent:
-        absent, missing = list(missing), {}  # an emptied dictionary keeps its memory
+        # The dictionary is replaced, because a dictionary does not release memory when its items are removed.
+        absent, missing = list(missing), {}
         owned = sent | owned
         for key in absent:
             del owned[key]
@@ -139,29 +147,33 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
 
 _OURS, _LEARNED = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
-"""How the cookies of owned flows begin, and how those of learned ones end."""
+"""The first cookie byte of vswitchctl's flows, and the last two cookie bytes of learned flows."""
 
 
 def _lengths(body: bytes, offset: int) -> tuple[int, int]:
-    """The lengths of a flow and of its match. Raises MalformedReplyError where they are invalid."""
-    left = len(body) - offset
-    if left < _STATS_HEAD + 8:
+    """Return the length of a flow record and the length of its match.
+
+    Raises MalformedReplyError if either length is invalid.
+    """
+    remaining = len(body) - offset
+    if remaining < _STATS_HEAD + 8:
         raise MalformedReplyError(
-            f"the last {left} bytes of the reply are too short for an ofp_flow_stats structure"
+            f"the last {remaining} bytes of the reply are too short for an ofp_flow_stats structure"
         )
     length, match = _LENGTHS.unpack_from(body, offset)
-    if match < 4 or _STATS_HEAD + (match + 7 & ~7) > length or length > left:
+    if match < 4 or _STATS_HEAD + (match + 7 & ~7) > length or length > remaining:
         raise MalformedReplyError(
             f"a flow in the reply has invalid lengths: {length} bytes for the flow and {match} bytes "
-            f"for its match ({left} bytes remain)"
+            f"for its match ({remaining} bytes remain)"
         )
     return length, match
 
 
 def _run_end(body: bytes, offset: int, length: int) -> int:
-    """Where the flows end that have the lengths of the one at the offset, and follow it without a gap.
+    """Return the end offset of the run of equally sized flow records that starts at `offset`.
 
-    The switch lists a table by masks, so most flows are like their neighbours, and are unpacked at once.
+    The records of a run have the same total length and match length, so one call can unpack the whole run.
+    Runs are usually long, because the switch lists the flows of a table grouped by mask.
     """
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
@@ -173,15 +185,16 @@ def _run_end(body: bytes, offset: int, length: int) -> int:
 
 
 _LENGTH_BYTES = (0, 1, 50, 51)
-"""Where the length of a flow is in ofp_flow_stats, and that of its match."""
+"""The offsets of the bytes in ofp_flow_stats that hold the record length and the match length."""
 
 
 @lru_cache(maxsize=4096)
 def _record(length: int, match: int) -> Struct:
-    """ofp_flow_stats of these lengths, section 7.3.5.2.
+    """Return the format of an ofp_flow_stats record with the given total length and match length.
 
-    Table, priority, timeouts and flags, cookie, match fields, instructions. The skipped parts are durations,
-    importance, counters, and the match type.
+    The format extracts the table, the priority, the timeouts and flags, the cookie, the match fields and the
+    instructions. The durations, importance, counters and match type are skipped. See OpenFlow 1.4.1 section
+    7.3.5.2.
     """
     padded = match + 7 & ~7
     head = "2xs9x2s6s4x8s16x4x"
@@ -189,19 +202,22 @@ def _record(length: int, match: int) -> Struct:
 
 
 _COUNTED = Struct(">HBxII2s6s4x8sQQ2xH")
-"""ofp_flow_stats whole: length, table, seconds, nanoseconds, priority, timeouts and flags, cookie, packets,
-bytes, match length. The skipped parts are importance and the match type."""
+"""The format of the fixed part of ofp_flow_stats, including the counters.
+
+The fields are length, table, seconds, nanoseconds, priority, timeouts and flags, cookie, packets, bytes and
+match length. The importance and the match type are skipped.
+"""
 
 
 class FlowDump:
-    """Every flow of a bridge with its counters, foreign and learned ones included.
+    """A dump of a bridge's flows with counters, including learned flows and flows of other programs.
 
-    Holds the switch's bytes, deflated to about a tenth, and parses flows lazily, on each iteration.
-    Immutable, so it may be shared.
+    The dump stores the switch's replies compressed to about a tenth of their size, and parses the flows on
+    each iteration. A dump is immutable, so threads can share it.
     """
 
     def __init__(self, bodies: Iterable[bytes]) -> None:
-        """Takes each as it comes, while the switch lists more. Raises MalformedReplyError."""
+        """Index and compress each reply as it arrives from the switch. Raises MalformedReplyError."""
         self._deflated: list[bytes] = []
         self._turn = Lock()
         self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
@@ -215,27 +231,36 @@ class FlowDump:
         return (_counted(body, offset) for body in bodies for offset in _places(body))
 
     def of(self, owners: Collection[bytes]) -> Iterator[CountedFlow]:
-        """Flows with cookies that begin with one of these 6 bytes: an index has the bodies that hold any."""
+        """Yield the flows whose cookies begin with one of the 6-byte prefixes in `owners`.
+
+        The method uses an index to decompress only the replies that contain such flows.
+        """
         numbers = sorted({number for owner in owners for number in self._by_owner.get(owner, ())})
         return (flow for number in numbers for flow in self._of(number, owners))
 
     def _of(self, number: int, owners: Collection[bytes]) -> list[CountedFlow]:
-        with self._turn:  # else each of a hundred queries that share it would hold a body
+        # The lock limits memory use. Without the lock, every concurrent query would hold a decompressed
+        # reply.
+        with self._turn:
             body = zlib.decompress(self._deflated[number])
-            return [_counted(body, at) for at in _places(body) if body[at + 24 : at + 30] in owners]
+            return [
+                _counted(body, offset)
+                for offset in _places(body)
+                if body[offset + 24 : offset + 30] in owners
+            ]
 
 
 def _counted(body: bytes, offset: int) -> CountedFlow:
-    length, table, seconds, nanoseconds, priority, rest, cookie, packets, octets, match = (
+    length, table, seconds, nanoseconds, priority, rest, cookie, packets, byte_count, match = (
         _COUNTED.unpack_from(body, offset)
     )
     key = b"%c%b%b" % (table, priority, body[offset + 52 : offset + _STATS_HEAD + match])
     value = cookie + rest + body[offset + _STATS_HEAD + (match + 7 & ~7) : offset + length]
-    return CountedFlow(key, value, packets, octets, seconds + nanoseconds / 1e9)
+    return CountedFlow(key, value, packets, byte_count, seconds + nanoseconds / 1e9)
 
 
 def _places(body: bytes) -> Iterator[int]:
-    """The offset of each flow. Raises MalformedReplyError."""
+    """Yield the offset of each flow record in a multipart reply. Raises MalformedReplyError."""
     offset = 0
     while offset < len(body):
         length, _ = _lengths(body, offset)
@@ -245,4 +270,4 @@ def _places(body: bytes) -> Iterator[int]:
 
 
 _LENGTHS = Struct(">H48xH")
-"""ofp_flow_stats again: length, match length."""
+"""This format extracts the record length and the match length from ofp_flow_stats."""

@@ -24,7 +24,8 @@ from typing import Any, Protocol
 
 from vswitchctl.time_scale import scaled
 
-os.environ["OSKEN_HUB_TYPE"] = "native"  # before os-ken is imported: real threads, nothing monkey-patched
+# This setting makes os-ken use real threads without monkey-patching. It must precede the imports of os-ken.
+os.environ["OSKEN_HUB_TYPE"] = "native"
 
 from os_ken.base.app_manager import AppManager, OSKenApp
 from os_ken.controller.controller import Datapath
@@ -33,40 +34,50 @@ from os_ken.controller.ofp_handler import OFPHandler
 from os_ken.ofproto import ofproto_parser, ofproto_v1_4, ofproto_v1_4_parser
 
 Send = Callable[[bytes | bytearray], bool]
-"""Queues bytes of whole messages; blocks while the queue is full; False when the session is over."""
+"""A function that queues complete OpenFlow messages for sending.
+
+The function blocks while the queue is full, and returns False if the session has ended.
+"""
 
 
 SEND_TIMEOUT = scaled(30.0)
-"""Seconds that a switch may take to read one buffer (about 1 MB) before its session is ended."""
+"""A session is closed if the switch needs more than this many seconds to read one buffer (about 1 MB)."""
 
 RECEIVE_BYTES = 1 << 16
-"""Bytes received at once from a local switch: the longest message, or many short ones."""
+"""The size of the receive buffer for a local switch, which fits the longest OpenFlow message."""
 
 MAX_HANDSHAKE_BYTES = 8 * 2**20
-"""Maximum bytes received before a session is up, all kept by os-ken as objects: 65,000 ports take 5 MB."""
+"""The maximum number of bytes that a switch may send during the OpenFlow handshake.
+
+os-ken keeps all of this data in memory as objects. The descriptions of 65,000 ports need 5 MB.
+"""
 
 ECHO_INTERVAL, MAX_UNANSWERED_ECHOES = scaled(2.0), 10
-"""Interval of echo requests to a remote switch, and the maximum number without a reply until the session
-ends. A switch that is being programmed with 100,000 flows does not reply for seconds."""
+"""The seconds between echo requests to a remote switch, and the number that may go unanswered.
+
+The session is closed if more requests go unanswered. The limit is generous, because a switch does not reply
+for several seconds while it installs 100,000 flows.
+"""
 
 
 class Listener(Protocol):
-    """Callbacks of the sessions. All three run in the session's thread and must not block for long."""
+    """The callbacks of an OpenFlow session, which run in the session's thread and must return quickly."""
 
     def session_up(self, bridge: str, send: Send) -> None: ...
 
     def session_down(self, bridge: str) -> None: ...
 
     def message(self, bridge: str, kind: int, xid: int, data: bytes) -> bool:
-        """A whole message of an established session. True claims it: os-ken then never parses it."""
+        """Handle a message of an established session. Return True to keep os-ken from parsing the message."""
         ...
 
 
 class BufferedUnixSocket:
-    """A Unix socket for os-ken's Datapath: it ignores TCP_NODELAY, and takes all that is there at once.
+    """A Unix socket for os-ken's Datapath that buffers received data and ignores TCP_NODELAY.
 
-    os-ken asks for the head of each message, then for the rest. Each time, this thread would have to wait for
-    Python's interpreter lock, and so for what else the daemon computes.
+    os-ken reads the header and the body of each message separately. Without the buffer, each read would be a
+    system call, after which the thread must wait for the daemon's other threads to release Python's global
+    interpreter lock.
     """
 
     def __init__(self, sock: socket.socket) -> None:
@@ -75,24 +86,25 @@ class BufferedUnixSocket:
         self._start = self._end = 0
 
     def recv(self, size: int) -> bytes:
-        """For one thread alone. Raises OSError."""
+        """Return up to `size` received bytes. Only one thread may call this method. Raises OSError."""
         if self._start == self._end:
             self._start, self._end = 0, self._sock.recv_into(self._taken)
         start, self._start = self._start, min(self._start + size, self._end)
         return bytes(self._taken[start : self._start])
 
     def settimeout(self, seconds: float) -> None:
-        """A limit for connecting and sending, at least 1 s, for 0 would be none: socket(7).
+        """Set the timeout for connecting and sending with SO_SNDTIMEO.
 
-        Python's own would cost another wait for the lock before each call.
+        The timeout is at least 1 s, because 0 would disable it (socket(7)). Python's own socket timeout would
+        add a wait for the global interpreter lock to every call.
         """
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, pack("@ll", max(1, int(seconds)), 0))
 
     def setsockopt(self, *_option: int) -> None:
-        """Do nothing: Unix sockets have no delay to turn off."""
+        """Ignore os-ken's request for TCP_NODELAY, which does not apply to a Unix socket."""
 
     def close(self) -> None:
-        """Shut down first, so that no other thread stays blocked on the socket."""
+        """Shut down and close the socket. The shutdown wakes any thread that is blocked on the socket."""
         with contextlib.suppress(OSError):
             self._sock.shutdown(socket.SHUT_RDWR)
         self._sock.close()
@@ -102,14 +114,14 @@ class BufferedUnixSocket:
 
 
 class SwitchDatapath(Datapath):  # type: ignore[misc]
-    """os-ken's datapath, but ends both of its threads when the session ends."""
+    """A subclass of os-ken's Datapath that stops its send thread and echo thread when the session ends."""
 
     def __init__(self, sock: Any, bridge: str, listener: Listener) -> None:
         self.bridge = bridge
         self.listener = listener
         self._over = threading.Event()
         self.refused = ""
-        """Why no session with this switch is possible, '' if it is."""
+        """The reason why the OpenFlow handshake with the switch failed, or an empty string."""
         super().__init__(sock, bridge)
         sock.settimeout(SEND_TIMEOUT)
         if not isinstance(sock, BufferedUnixSocket):
@@ -122,9 +134,9 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
             self.listener.session_up(self.bridge, self.send)
 
     def read(self, octets: int) -> bytes:
-        """Read this many bytes; fewer where the session ends.
+        """Read `octets` bytes from the switch, or fewer bytes if the session ends.
 
-        For use between os-ken's own reads, which stop at the end of a message.
+        Call this method only between os-ken's own reads, which stop at the end of a message.
         """
         data = bytearray()
         with contextlib.suppress(OSError):
@@ -135,7 +147,7 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
         return bytes(data)
 
     def _echo_request_loop(self) -> None:
-        """Send echo requests. Replaces os-ken's loop, which would sleep on at the end of the session."""
+        """Send echo requests until the session ends. os-ken's own loop would keep sleeping after that."""
         while self.max_unreplied_echo_requests and not self._over.wait(ECHO_INTERVAL):
             if len(self.unreplied_echo_requests) > self.max_unreplied_echo_requests:
                 self.close()
@@ -150,20 +162,22 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
         finally:
             self._over.set()
             self.close()
-            self.send(b"", close_socket=True)  # wakes the send loop, which otherwise waits for ever
+            # The empty message wakes os-ken's send loop, which would otherwise wait forever.
+            self.send(b"", close_socket=True)
 
 
 _PACKET_IN2 = pack(">II", 0x2320, 30)
-"""NX_VENDOR_ID and NXT_PACKET_IN2: nicira-ext.h."""
+"""The vendor ID and subtype that identify an NXT_PACKET_IN2 message (nicira-ext.h)."""
 
 _SHORTEST_FRAME = 14
 
 
 def _count_overflow_bytes(message: bytes) -> int:
-    """Octets of a message beyond the length in its header: 0, except for packet-ins of nearly 64 KiB.
+    """Return the number of bytes by which a message exceeds the length in its header.
 
-    The length field has 16 bits, and Open vSwitch 3.1 lets it overflow. The rest, which is payload that a
-    guest controls, would be parsed as messages of the switch.
+    The result is 0, except for packet-ins of nearly 64 KiB, for which Open vSwitch 3.1 lets the 16-bit length
+    field overflow. A VM controls the excess bytes, so these bytes must not be parsed as messages from the
+    switch.
     """
     if message[1] != ofproto_v1_4.OFPT_EXPERIMENTER or message[8:16] != _PACKET_IN2[: len(message) - 8]:
         return 0
@@ -174,7 +188,7 @@ def _count_overflow_bytes(message: bytes) -> int:
 
 
 class _HandshakeLimit:
-    """The socket of a remote switch. It receives at most MAX_HANDSHAKE_BYTES during the handshake."""
+    """A socket wrapper that limits how much data a remote switch may send during the handshake."""
 
     def __init__(self, sock: Any, datapath: SwitchDatapath) -> None:
         self._sock = sock
@@ -182,7 +196,7 @@ class _HandshakeLimit:
         self._left = MAX_HANDSHAKE_BYTES
 
     def recv(self, size: int) -> bytes:
-        """Raises OSError."""
+        """Receive up to `size` bytes. Raises OSError if the handshake exceeds `MAX_HANDSHAKE_BYTES`."""
         data: bytes = self._sock.recv(size)
         if self._datapath.state != MAIN_DISPATCHER:
             self._left -= len(data)
@@ -196,7 +210,7 @@ class _HandshakeLimit:
 
 @ofproto_parser.register_msg_parser(ofproto_v1_4.OFP_VERSION)  # type: ignore[untyped-decorator]
 def _parse(datapath: Any, version: int, kind: int, length: int, xid: int, buf: bytearray) -> Any:
-    """Replaces os-ken's parser for OpenFlow 1.4, so that the listener can claim the raw bytes."""
+    """Offer a raw OpenFlow 1.4 message to the listener, and let os-ken parse only unhandled messages."""
     if isinstance(datapath, SwitchDatapath) and datapath.state == MAIN_DISPATCHER:
         message = bytes(buf[:length])
         message += datapath.read(_count_overflow_bytes(message))
@@ -219,7 +233,10 @@ class SessionApp(OFPHandler):  # type: ignore[misc]
 
 
 class _SharedApps:
-    """Reference count of os-ken's apps, of which a process has one set: for the first to the last driver."""
+    """A reference counter for os-ken's apps, which all OpenFlow drivers of a process share.
+
+    The first driver starts the apps, and the last driver stops them.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

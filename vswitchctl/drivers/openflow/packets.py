@@ -1,8 +1,10 @@
-"""Packet-ins and packet-outs, with a rate limit (meter) in the switch and a bounded queue here.
+"""Receive packet-ins and send packet-outs.
 
-Bytes from a switch are untrusted: every length is checked before it is used. Packet-ins are answered in a
-thread of their own, which serves the tenants in turn. A full queue drops the oldest packet of the tenant that
-has the most packets waiting, so the session never waits.
+A meter in the switch limits the rate of packet-ins, and the daemon stores them in a bounded queue. A separate
+thread handles the queued packets and serves the tenants in turn. A full queue drops the oldest packet of the
+tenant with the most queued packets, so the OpenFlow session never waits.
+
+Data from a switch is untrusted, so the parsers check every length before they use it.
 """
 
 from __future__ import annotations
@@ -29,38 +31,44 @@ from vswitchctl.pipeline.registers import PUNT_REASON, PUNT_RULE
 LOG = logging.getLogger(__name__)
 
 WAITING = 1024
-"""Maximum number of queued packet-ins: about a second's worth at RATE."""
+"""The maximum number of queued packet-ins. About this many arrive in one second at the rate limit."""
 
 RATE, BURST = 1000, 50
-"""The packets per second and the burst of a bridge's packet-ins that no tenant's meter limits. Linux limits
-ICMP messages to the same values (icmp_msgs_per_sec, icmp_msgs_burst in its ip-sysctl.rst)."""
+"""The packet rate per second and the burst size for packet-ins to which no tenant's meter applies.
+
+Each bridge has its own limit. Linux limits ICMP messages to the same values (icmp_msgs_per_sec and
+icmp_msgs_burst in ip-sysctl.rst).
+"""
 
 PACKET_OUT_XID = 0x80000000
-"""The xid of all packet-outs, above those of requests: their errors have no waiting caller."""
+"""All packet-outs use this transaction ID, because no caller waits for their errors.
+
+The value is higher than the transaction ID of any other request.
+"""
 
 _PACKET_IN2 = 30
-"""NXT_PACKET_IN2 in nicira-ext.h. os-ken has no parser for this message."""
+"""The subtype of the message NXT_PACKET_IN2 (nicira-ext.h), for which os-ken has no parser."""
 
 _PACKET, _TABLE, _COOKIE, _METADATA, _USERDATA = 0, 3, 4, 6, 7
-"""nx_packet_in2_prop_type, nicira-ext.h."""
+"""The property types of an NXT_PACKET_IN2 message (nx_packet_in2_prop_type in nicira-ext.h)."""
 
 Handler = Callable[[PacketIn], Iterable[PacketOut]]
 Send = Callable[[str, bytes], None]
 
 
 def limit(xid: int, modify: bool) -> bytes:
-    """Add or modify the meter that limits the packet-ins whose action names no other meter."""
+    """Build the message that adds or modifies the controller meter, the default limit for packet-ins."""
     return set_meter(xid, ofp.OFPM_CONTROLLER, meters.packets(RATE, BURST), exists=modify)
 
 
 def packet_out(sent: PacketOut) -> bytes:
-    """OFPT_PACKET_OUT, section 7.3.6."""
+    """Encode an OFPT_PACKET_OUT message (OpenFlow 1.4.1 section 7.3.6)."""
     head = pack(">IIH6x", ofp.OFP_NO_BUFFER, sent.in_port, len(sent.actions))
     return message(MessageType.PACKET_OUT, PACKET_OUT_XID, head + sent.actions + sent.data)
 
 
 def packet_outs(packets: Packets) -> Iterator[bytes]:
-    """The same for many frames of equal length and actions, in buffers of some hundred kB."""
+    """Encode a batch of equally sized packet-outs, and yield buffers of a few hundred kB."""
     if packets.bodies:
         length = len(packets.bodies[0])
         head = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
@@ -71,7 +79,7 @@ def packet_outs(packets: Packets) -> Iterator[bytes]:
 
 
 def is_packet_in(kind: int, data: bytes) -> bool:
-    """Whether a message is a packet-in, as NXT_PACKET_IN2 or OFPT_PACKET_IN."""
+    """Return whether a message is a packet-in of type NXT_PACKET_IN2 or OFPT_PACKET_IN."""
     if kind == MessageType.PACKET_IN:
         return True
     nicira = (NICIRA, _PACKET_IN2)
@@ -79,7 +87,10 @@ def is_packet_in(kind: int, data: bytes) -> bool:
 
 
 def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
-    """Parse an NXT_PACKET_IN2 from an owned flow; None for any other, or malformed ones."""
+    """Parse an NXT_PACKET_IN2 message from a flow of vswitchctl.
+
+    Return None if the message is malformed or is any other packet-in.
+    """
     try:
         properties = dict(_properties(data[HEADER.size + 8 :]))
         userdata = properties.get(_USERDATA, b"")
@@ -100,7 +111,10 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
 
 
 def _share_of(data: bytes) -> bytes:
-    """Return the tenant's share of a packet-in without parsing its fields, or b"" if it names no tenant."""
+    """Return the tenant key under which a packet-in is queued, or b"" if the message names no tenant.
+
+    The function does not parse the match fields of the packet-in.
+    """
     try:
         userdata = dict(_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
     except (StructError, ValueError):
@@ -109,7 +123,10 @@ def _share_of(data: bytes) -> bytes:
 
 
 def _properties(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """(type, value) of each property. Raises StructError or ValueError where one is cut off."""
+    """Yield the type and the value of each property of a packet-in.
+
+    Raises StructError or ValueError if a property is truncated.
+    """
     offset = 0
     while offset < len(data):
         kind, length = unpack_from(">HH", data, offset)
@@ -123,7 +140,10 @@ def _properties(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _fields(data: bytes) -> Iterator[tuple[str, int]]:
-    """(name, value) of each known field, without masks. Raises StructError, ValueError if one is cut off."""
+    """Yield the name and the value of each known match field, and ignore masks.
+
+    Raises StructError or ValueError if a field is truncated.
+    """
     offset = 0
     while offset < len(data):
         (header,) = unpack_from(">I", data, offset)
@@ -140,9 +160,10 @@ def _fields(data: bytes) -> Iterator[tuple[str, int]]:
 
 
 class PacketIns:
-    """The queue of packet-ins, and the thread that answers them.
+    """A queue of packet-ins, with a thread that handles the queued packets.
 
-    handle: returns the answers; it runs in this thread alone. send(bridge, message): sends a packet-out.
+    Only that thread calls `handle`, which returns the replies to a packet-in. `send(bridge, message)` sends a
+    packet-out.
     """
 
     def __init__(self, handle: Handler, send: Send) -> None:
@@ -153,24 +174,24 @@ class PacketIns:
         self._ending = False
         self._dropped = 0
         self.listeners: dict[int, Callable[[PacketIn], None]] = {}
-        """For some opcodes, a function that receives the packet-ins instead of `handle`."""
+        """If an opcode has a listener in this mapping, its packet-ins bypass the default handler."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 
     @property
     def dropped(self) -> int:
-        """Number of packet-ins dropped for newer ones."""
+        """Return the number of packet-ins that were dropped because the queue was full."""
         with self._changed:
             return self._dropped
 
     @property
     def waiting(self) -> int:
-        """Number of queued packet-ins."""
+        """Return the number of queued packet-ins."""
         with self._changed:
             return len(self._waiting)
 
     def put(self, bridge: str, data: bytes) -> None:
-        """Queue a packet-in; called in a session's thread, and returns at once."""
+        """Queue a packet-in without blocking. The thread of an OpenFlow session calls this method."""
         share = _share_of(data) or bridge
         with self._changed:
             if self._waiting.put(share, (bridge, data)) is not None:
@@ -178,7 +199,7 @@ class PacketIns:
             self._changed.notify()
 
     def close(self) -> None:
-        """End the thread and drop the queue."""
+        """Stop the handler thread, and discard the queued packet-ins."""
         with self._changed:
             self._ending = True
             self._changed.notify()
@@ -196,8 +217,8 @@ class PacketIns:
                 listener(packet)
                 continue
             try:
-                for answer in self._handle(packet):
-                    self._send(packet.bridge, packet_out(answer))
+                for reply in self._handle(packet):
+                    self._send(packet.bridge, packet_out(reply))
             except (StructError, LookupError, ValueError) as error:
                 LOG.warning(
                     "bridge '%s': cannot reply to a packet of %d bytes: %s",

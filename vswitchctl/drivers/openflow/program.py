@@ -1,8 +1,8 @@
-"""Program flows: one atomic bundle, or a pipelined series of bundles where a bridge has none yet.
+"""Install flows in one atomic bundle, or in a pipelined series of bundles if the bridge is empty.
 
-Flow-mods are encoded in bulk: flows of equal lengths share a template. A buffer is the template repeated; one
-strided copy then fills one byte of all messages. That is about three times as fast as packing message by
-message with struct.
+Flow-mod messages are encoded in bulk. Flows of equal lengths share a message template, which is repeated to
+form a buffer. Each strided copy then fills in the same byte of all messages. This method is about three times
+as fast as packing each message with `struct`.
 """
 
 from __future__ import annotations
@@ -36,33 +36,40 @@ from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 
 _ADD, _DELETE_STRICT = 0, 4
-"""ofp_flow_mod_command. An add replaces a flow of the same key, with its cookie and counters. A modify would
-keep both, so that the flow's cookie would name a former entity."""
+"""The commands from ofp_flow_mod_command that the driver uses.
+
+An add command replaces an existing flow with the same key, including its cookie and counters. The driver
+avoids the modify command, which would keep the old counters and the cookie of the flow's previous owner.
+"""
 
 _ANY = b"\xff" * 12
-"""OFP_NO_BUFFER, OFPP_ANY, OFPG_ANY."""
+"""The encoded values OFP_NO_BUFFER, OFPP_ANY and OFPG_ANY, which every flow-mod contains."""
 
 _MATCH_AT = 48
-"""Where ofp_match begins in ofp_flow_mod, header included; section 7.3.4.1."""
+"""The offset of the match from the start of a flow-mod message (OpenFlow 1.4.1 section 7.3.4.1)."""
 
 _BUNDLED = 16
-"""Bytes that ofp_bundle_add_msg puts before the message; section 7.3.9.6."""
+"""The size of the ofp_bundle_add_msg header before a bundled message (OpenFlow 1.4.1 section 7.3.9.6)."""
 
 LONGEST = 0xFFFF
-"""The length field of a message has 16 bits."""
+"""The maximum size of an OpenFlow message, whose length field has 16 bits."""
 
 _FEW = 16
-"""Maximum number of flows that are filled in one by one."""
+"""Up to this many flow-mods are encoded one at a time. Larger batches are encoded with strided copies."""
 
 Mod = tuple[FlowKey, FlowValue | None]
-"""A flow to add, or with None to delete."""
+"""The key and the value of a flow to add. The value None means that the flow is deleted."""
 
 Shape = tuple[bool, int, int]
-"""Of a flow-mod: whether it deletes, and the lengths of its key and value."""
+"""The properties that determine the layout of a flow-mod message.
+
+The items are whether the message deletes a flow, the length of the flow's key, and the length of the flow's
+value.
+"""
 
 
 def by_shape(mods: Iterable[Mod]) -> list[Mod]:
-    """Order by key and value length, adds before deletes, as `flow_mods` needs it."""
+    """Sort flow-mods for bulk encoding, with additions before deletions and then by key and value length."""
     shapes: defaultdict[Shape, list[Mod]] = defaultdict(list)
     for mod in mods:
         key, value = mod
@@ -76,7 +83,10 @@ def _shape(mod: Mod) -> Shape:
 
 
 def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
-    """Each shape, with where its mods begin and end. They are in the order of `by_shape`."""
+    """Yield the layout, start index and end index of each run of flow-mods with the same layout.
+
+    `mods` must have been sorted with `by_shape`.
+    """
     start = 0
     while start < len(mods):
         shape = _shape(mods[start])
@@ -86,7 +96,7 @@ def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
 
 
 def message_length(mod: Mod) -> int:
-    """Bytes of the flow's message inside a bundle; more than LONGEST cannot be sent."""
+    """Return the size in bytes of a flow-mod inside a bundle. A message above `LONGEST` cannot be sent."""
     return _length(_shape(mod))
 
 
@@ -95,7 +105,11 @@ def _length(shape: Shape) -> int:
 
 
 def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[bytearray]:
-    """Buffers of flow-mods, sorted by `by_shape`, with xids from `xid`, as members of the bundle if any."""
+    """Encode flow-mods into buffers, with consecutive transaction IDs that start at `xid`.
+
+    `mods` must have been sorted with `by_shape`. Unless `bundle` is None, the messages are added to the
+    bundle with that ID.
+    """
     for (_, key_length, value_length), begin, end in _runs(mods):
         shape = _flow_mod(key_length, value_length)
         step = max(1, BUFFER // shape.size)
@@ -106,7 +120,7 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
 
 
 class _Span(NamedTuple):
-    """A range of bytes of each message that is copied from a key or value."""
+    """A range of bytes that is copied from a flow's key or value to the offset `to` in a flow-mod."""
 
     to: int
     start: int
@@ -114,7 +128,10 @@ class _Span(NamedTuple):
 
 
 class _FlowMod:
-    """Template of flow-mods by key and value length; without a value, strict deletes of owned flows."""
+    """A message template for all flow-mods with the same key length and value length.
+
+    If the value length is 0, the message is a strict delete that matches only flows of vswitchctl.
+    """
 
     def __init__(self, key_length: int, value_length: int) -> None:
         match, instructions = key_length - 3, max(0, value_length - 14)
@@ -137,7 +154,7 @@ class _FlowMod:
         self._blank = bytes(blank)
 
     def pack(self, mods: Sequence[Mod], xid: int, bundle: int | None) -> bytearray:
-        """One buffer of messages, numbered from `xid`."""
+        """Encode flow-mods into one buffer, with consecutive transaction IDs that start at `xid`."""
         head = b""
         if bundle is not None:
             length = self.size + _BUNDLED
@@ -185,17 +202,24 @@ def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
 
 
 RUN_OF = 500
-"""Flows per bundle where a bridge is programmed from nothing: the switch applies one while the next comes.
-With 4,000 in each, ovs-vswitchd takes a tenth longer."""
+"""The number of flows in each bundle when an empty bridge is filled.
+
+The switch applies one bundle while the driver sends the next bundle. With 4,000 flows in each bundle,
+ovs-vswitchd takes 10% longer.
+"""
 
 SORTED = 8 * RUN_OF
-"""Flows that are sorted by shape together, so that each bundle has few shapes."""
+"""This many flows are sorted by message layout at a time, so that each bundle needs few templates."""
 
 BUNDLE_ATTEMPTS = 5
-"""Maximum number of bundles with refused flows; then the rest is sent singly: a full table refuses each."""
+"""The maximum number of attempts to commit a bundle. Each retry omits the flows that were refused.
+
+After the last attempt, the remaining flows are sent individually, because a full flow table makes every
+bundle fail.
+"""
 
 Refused = dict[int, str]
-"""Position in the change -> why the switch refused that flow."""
+"""A mapping from the index of a refused flow-mod to the switch's error message."""
 
 
 _TOO_LONG = "the flow does not fit into an OpenFlow message, which is limited to 64 kB"
@@ -209,10 +233,11 @@ def program(
     progress: Callable[[int], None],
     blank: bool = False,
 ) -> list[FlowFailure]:
-    """Add and remove flows; those refused are left out and returned.
+    """Add and delete flows. Skip the flows that the switch refuses, and return them as failures.
 
-    blank: the bridge has no flows yet, so it is filled in parts. Raises Unreachable when the session is lost,
-    ApplyError when the switch refuses without naming a flow.
+    Set `blank` if the bridge has no flows yet, so that the flows are sent in several bundles. Raises
+    Unreachable if the session is lost, and ApplyError if the switch reports an error that belongs to no
+    single flow.
     """
     mods: Iterable[Mod] = chain(add.items(), ((key, None) for key in remove))
     failures: list[FlowFailure] = []
@@ -226,7 +251,7 @@ def program(
 
 
 def _sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
-    """The mods in the order of `by_shape`, without those that are too long; and the failures of these."""
+    """Return the sorted flow-mods that fit into an OpenFlow message, and a failure for each other flow."""
     mods = by_shape(some)
     if all(_length(shape) <= LONGEST for shape, _, _ in _runs(mods)):
         return mods, []
@@ -235,12 +260,13 @@ def _sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
 
 
 class _Fill:
-    """Sends the flows of an empty bridge as many bundles in one stream, without waiting in between.
+    """Fills an empty bridge with a stream of bundles, without waiting for replies between the bundles.
 
-    Each is sorted and encoded while the switch applies the one before.
+    Each bundle is sorted and encoded while the switch applies the previous bundle.
 
-    last: the flows of table 0, which are left for one bundle after all others. Packets begin there (OpenFlow
-    1.4.1 section 5.1): else what allows would hold before what denies, for the longer match is sent later.
+    `last` collects the flows of table 0, which the caller sends in one final bundle. Packets enter the
+    pipeline at table 0 (OpenFlow 1.4.1 section 5.1), so no packet passes through incomplete tables.
+    Otherwise, an allow rule could take effect before a deny rule, because longer matches are sent later.
     """
 
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
@@ -253,21 +279,21 @@ class _Fill:
 
     def _without_last(self, mods: Iterable[Mod]) -> Iterator[Mod]:
         for mod in mods:
-            if mod[0][0]:  # its table
+            if mod[0][0]:  # The first byte of a flow's key is the table number.
                 yield mod
             else:
                 self.last.append(mod)
 
     def run(self, timeout: float, progress: Callable[[int], None]) -> list[FlowFailure]:
-        """The flows that were refused. A failed bundle is retried by itself."""
+        """Send all bundles, retry each failed bundle separately, and return the refused flows."""
         self._channel.send(self._stream())
         progress(len(self._failures))
         failed: set[int] = set()
         for reply in self._channel.replies(self._xids[-1], timeout):
-            part, place = divmod(reply.xid - self._xids.start, RUN_OF + 2)
+            part, position = divmod(reply.xid - self._xids.start, RUN_OF + 2)
             if reply.kind == MessageType.ERROR and part < len(self._parts):
                 failed.add(part)
-            elif reply.kind == MessageType.BUNDLE_CONTROL and place == RUN_OF + 1 and part not in failed:
+            elif reply.kind == MessageType.BUNDLE_CONTROL and position == RUN_OF + 1 and part not in failed:
                 progress(len(self._parts[part][0]))
         for part in sorted(failed):
             mods = list(zip(*self._parts[part], strict=True))
@@ -276,21 +302,21 @@ class _Fill:
         return self._failures
 
     def _stream(self) -> Iterator[bytes | bytearray]:
-        """Each bundle, and after all of them a barrier."""
-        while some := list(islice(self._coming, SORTED)):
-            mods, too_long = _sendable(some)
+        """Yield the encoded messages of each bundle, and finally a barrier request."""
+        while batch := list(islice(self._coming, SORTED)):
+            mods, too_long = _sendable(batch)
             self._failures += too_long
             for start in range(0, len(mods), RUN_OF):
                 yield self._messages(mods[start : start + RUN_OF])
         yield barrier(self._xids[-1])
 
     def _messages(self, mods: Sequence[Mod]) -> bytes:
-        """Of the next bundle: open, flow-mods, commit."""
+        """Encode the next bundle as an open request, the flow-mods and a commit request."""
         xid = self._xids[len(self._parts) * (RUN_OF + 2)]
         self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
-        opened = bundle_control(xid, xid, Bundle.OPEN_REQUEST)
-        committed = bundle_control(xid + RUN_OF + 1, xid, Bundle.COMMIT_REQUEST)
-        return b"".join((opened, *flow_mods(mods, xid + 1, xid), committed))
+        open_request = bundle_control(xid, xid, Bundle.OPEN_REQUEST)
+        commit_request = bundle_control(xid + RUN_OF + 1, xid, Bundle.COMMIT_REQUEST)
+        return b"".join((open_request, *flow_mods(mods, xid + 1, xid), commit_request))
 
 
 def _bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowFailure]:
@@ -308,9 +334,9 @@ def _bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowF
 
 
 def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFailure]:
-    """Dry run: the flows that the switch would refuse, by bundles that are discarded.
+    """Return the flows that the switch would refuse, by sending bundles and then discarding them.
 
-    Raises Unreachable, or ApplyError where the switch does not support bundles.
+    Raises Unreachable if the session is lost, and ApplyError if the switch does not support bundles.
     """
     mods = by_shape([mod for mod in flows.items() if message_length(mod) <= LONGEST])
     refused: list[FlowFailure] = []
@@ -327,26 +353,27 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
 
 
 def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[Refused, bool]:
-    """Send one bundle; (refused flows, whether the switch committed it).
+    """Send one bundle, and return the refused flows and whether the switch committed the bundle.
 
-    All in one stream: a busy ovs-vswitchd serves its OpenFlow connections only now and then. A small one is
-    sent at once, for each buffer wakes the session's thread and ovs-vswitchd.
+    All messages are sent without waiting for replies, because a busy ovs-vswitchd serves its OpenFlow
+    connections only occasionally. A small bundle is sent as a single buffer, because each buffer wakes both
+    the session's thread and ovs-vswitchd.
     """
     xids = channel.reserve(len(mods) + 3)
-    bundle, first, ended, last_xid = xids[0], xids[1], xids[-2], xids[-1]
+    bundle, first_xid, commit_xid, last_xid = xids[0], xids[1], xids[-2], xids[-1]
     stream: Iterator[bytes | bytearray] = chain(
         [bundle_control(bundle, bundle, Bundle.OPEN_REQUEST)],
-        flow_mods(mods, first, bundle),
-        [bundle_control(ended, bundle, Bundle.COMMIT_REQUEST) + barrier(last_xid)],
+        flow_mods(mods, first_xid, bundle),
+        [bundle_control(commit_xid, bundle, Bundle.COMMIT_REQUEST) + barrier(last_xid)],
     )
     channel.send([b"".join(stream)] if len(mods) <= RUN_OF else stream)
     replies = list(channel.replies(last_xid, timeout))
-    committed = any(reply.kind == MessageType.BUNDLE_CONTROL and reply.xid == ended for reply in replies)
-    return _refused(channel, first, len(mods), iter(replies)), committed
+    committed = any(reply.kind == MessageType.BUNDLE_CONTROL and reply.xid == commit_xid for reply in replies)
+    return _refused(channel, first_xid, len(mods), iter(replies)), committed
 
 
 def _one_by_one(channel: Channel, mods: Sequence[Mod], timeout: float) -> Refused:
-    """Send flow-mods without a bundle: each is accepted or refused by itself."""
+    """Send flow-mods without a bundle, so that the switch accepts or refuses each flow separately."""
     if not mods:
         return {}
     xids = channel.reserve(len(mods) + 1)
@@ -356,22 +383,25 @@ def _one_by_one(channel: Channel, mods: Sequence[Mod], timeout: float) -> Refuse
 
 
 def _refused(channel: Channel, first: int, count: int, replies: Iterator[Reply]) -> Refused:
-    """Errors by the position of their flow. Raises ApplyError where no error belongs to a flow."""
+    """Map the index of each refused flow-mod to the switch's error message.
+
+    Raises ApplyError if the switch reported errors, but no error belongs to a flow.
+    """
     refused: Refused = {}
-    other = ""
+    bundle_error = ""
     for reply in replies:
         if reply.kind == MessageType.ERROR:
             if 0 <= reply.xid - first < count:
                 refused[reply.xid - first] = error_text(reply.data)
             else:
-                other = error_text(reply.data)
-    if other and not refused:
-        raise ApplyError(f"bridge '{channel.bridge}' refused an OpenFlow bundle: {other}")
+                bundle_error = error_text(reply.data)
+    if bundle_error and not refused:
+        raise ApplyError(f"bridge '{channel.bridge}' refused an OpenFlow bundle: {bundle_error}")
     return refused
 
 
 def error_text(data: bytes) -> str:
-    """An OFPT_ERROR by the standard's names: 'OFPET_BAD_ACTION OFPBAC_BAD_OUT_PORT'."""
+    """Format an OFPT_ERROR message with OpenFlow's names, such as 'OFPET_BAD_ACTION OFPBAC_BAD_OUT_PORT'."""
     if len(data) < HEADER.size + 4:
         return "the switch sent a truncated error message"
     kind, code = unpack_from(">HH", data, HEADER.size)

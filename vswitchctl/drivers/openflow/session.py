@@ -1,8 +1,9 @@
-"""OpenFlow sessions with bridges by os-ken: reconnect with back-off, pass raw messages to a listener.
+"""Maintain OpenFlow sessions with bridges, and pass their raw messages to a listener.
 
-os-ken does the handshake, features, echo and the rest of the protocol. `Transports` connects to a bridge: to
-a local one at its management socket `<rundir>/<bridge>.mgmt`. Nothing listens on TCP. Messages that the
-listener claims never become os-ken objects, which makes bulk work fast.
+os-ken handles the handshake, echo requests and the rest of the protocol. A lost session reconnects with
+exponential back-off. The daemon connects to a local bridge at the management socket `<rundir>/<bridge>.mgmt`,
+and never listens for OpenFlow on TCP. os-ken does not parse the messages that the listener handles, which
+makes bulk operations fast.
 """
 
 from __future__ import annotations
@@ -30,10 +31,13 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 FIRST_DELAY, LONGEST_DELAY = 0.05, 2.0
-"""Back-off in seconds after a session ended: the first delay, doubled each time up to the longest."""
+"""The first and the longest delay in seconds before reconnecting. The delay doubles after each failure."""
 
 CONNECT_TIMEOUT = scaled(2.0)
-"""Seconds that a local switch may take for a connection: one that is stopped takes no more than its queue."""
+"""The timeout in seconds for connecting to a local switch.
+
+If ovs-vswitchd is suspended, connecting blocks as soon as the socket's backlog is full.
+"""
 
 PROTOCOL_ERRORS = (
     OSKenException,
@@ -44,27 +48,30 @@ PROTOCOL_ERRORS = (
     TypeError,
     ValueError,
 )
-"""Exceptions of os-ken's parsers and handlers on a peer that violates the protocol: they end its session."""
+"""os-ken raises these exceptions if a switch violates the protocol. Each exception ends the session."""
 
 
 class Transports(Protocol):
-    """Connects to bridges."""
+    """The interface for opening OpenFlow connections to bridges."""
 
     def connect(self, bridge: str) -> Any:
-        """A connected socket, or an object with its methods. Raises OSError."""
+        """Return a socket, or a socket-like object, that is connected to the bridge. Raises OSError."""
 
     def where(self, bridge: str) -> str:
-        """The bridge's path or endpoint, for messages."""
+        """Return the bridge's socket path or network address, for use in messages."""
 
 
 @dataclass(frozen=True, slots=True)
 class LocalTransports:
-    """The management sockets of one Open vSwitch on this machine. rundir: returns their directory."""
+    """Opens connections to the management sockets of an Open vSwitch on this host.
+
+    `rundir` returns the directory that contains the sockets.
+    """
 
     rundir: Callable[[], Path]
 
     def connect(self, bridge: str) -> Any:
-        """See `Transports`."""
+        """Connect to the bridge's management socket, and return the connected socket. Raises OSError."""
         sock = BufferedUnixSocket(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         sock.settimeout(CONNECT_TIMEOUT)
         try:
@@ -78,12 +85,12 @@ class LocalTransports:
         return sock
 
     def where(self, bridge: str) -> str:
-        """See `Transports`."""
+        """Return the path of the bridge's management socket."""
         return f"{self.rundir() / bridge}.mgmt"
 
 
 class _Session(threading.Thread):
-    """The thread of one bridge's session: connects, serves until it ends, and reconnects until stopped."""
+    """A thread that runs the OpenFlow session with one bridge, and reconnects until `stop` is called."""
 
     def __init__(self, transports: Transports, bridge: str, listener: Listener) -> None:
         super().__init__(name=f"openflow-{bridge}", daemon=True)
@@ -91,7 +98,7 @@ class _Session(threading.Thread):
         self._bridge = bridge
         self._listener = listener
         self.trouble = ""
-        """Why the last attempt failed, '' if unknown."""
+        """The reason why the last connection attempt failed, or '' if the reason is unknown."""
         self._ending = threading.Event()
         self._lock = threading.Lock()
         self._socket: Any = None
@@ -105,15 +112,18 @@ class _Session(threading.Thread):
             delay = min(delay * 2, LONGEST_DELAY)
 
     def stop(self) -> None:
-        """End the session from any thread; `join` waits for it."""
+        """Request the end of the session from any thread. Call `join` to wait until the session has ended."""
         self._ending.set()
         with self._lock:
             if self._socket is not None:
                 self._socket.shutdown(socket.SHUT_RDWR)
 
     def _serve(self) -> bool:
-        """Connect and serve until the session ends; False where there was no connection."""
-        about = {"bridge": self._bridge}
+        """Connect to the bridge, and run the session until it ends.
+
+        Return False if no session was started.
+        """
+        log_fields = {"bridge": self._bridge}
         try:
             sock = self._transports.connect(self._bridge)
         except OSError as error:
@@ -123,7 +133,7 @@ class _Session(threading.Thread):
                 self._bridge,
                 address,
                 error,
-                extra=about,
+                extra=log_fields,
             )
             self.trouble = error.strerror or str(error)
             return False
@@ -139,7 +149,7 @@ class _Session(threading.Thread):
             except PROTOCOL_ERRORS as error:
                 LOG.warning(
                     "bridge '%s': the OpenFlow session ended with the error %s: %s",
-                    self._bridge, type(error).__name__, error, extra=about,
+                    self._bridge, type(error).__name__, error, extra=log_fields,
                 )  # fmt: skip
                 self.trouble = "the switch violates the OpenFlow protocol"
             finally:
@@ -150,7 +160,7 @@ class _Session(threading.Thread):
 
 
 class Sessions:
-    """Sessions with the wanted bridges of one Open vSwitch."""
+    """The OpenFlow sessions with the selected bridges of one Open vSwitch."""
 
     def __init__(self, transports: Transports, listener: Listener) -> None:
         self._transports = transports
@@ -160,7 +170,7 @@ class Sessions:
         OS_KEN_APPS.acquire()
 
     def want(self, bridges: Collection[str]) -> None:
-        """Keep sessions with exactly these bridges; does not wait for new ones."""
+        """Maintain sessions with exactly the given bridges, without waiting for new sessions to open."""
         with self._lock:
             dropped = [self._sessions.pop(name) for name in self._sessions.keys() - set(bridges)]
             for name in sorted(set(bridges) - self._sessions.keys()):
@@ -172,7 +182,7 @@ class Sessions:
             session.join()
 
     def trouble(self, bridge: str) -> str:
-        """Why there is no session with a wanted bridge, '' if unknown."""
+        """Return why the bridge has no OpenFlow session, or '' if the reason is unknown."""
         with self._lock:
             session = self._sessions.get(bridge)
         return "" if session is None else session.trouble

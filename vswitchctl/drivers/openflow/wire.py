@@ -55,7 +55,11 @@ WHOLE_COOKIE = 0xFFFFFFFFFFFFFFFF
 """The mask for an exact match of the cookie."""
 
 BUFFER = 1 << 18
-"""Bytes built at a time: small enough for the cache, large enough for os-ken's send queue of 16 items."""
+"""Bulk messages are encoded in buffers of this many bytes.
+
+The size is small enough for the CPU cache, and large enough for os-ken's send queue, which holds only 16
+buffers.
+"""
 
 _NXT_CT_FLUSH_ZONE, _NXPIF_NXT_PACKET_IN2 = 29, 2
 """These constants from nicira-ext.h of Open vSwitch are missing in os-ken."""
@@ -71,14 +75,14 @@ def _serialize(xid: int, request: Any) -> bytes:
 
 
 def message(kind: MessageType, xid: int, body: bytes = b"") -> bytes:
-    """Add the header to the encoded body of a bulk message."""
+    """Prepend the OpenFlow header to an encoded message body."""
     return HEADER.pack(VERSION, kind, HEADER.size + len(body), xid) + body
 
 
 def flow_request(xid: int, table: int = ofp.OFPTT_ALL, cookie: int = 0, mask: int = 0) -> bytes:
-    """Request the flows of a table whose cookies match under the mask.
+    """Build a request for the flows of a table whose cookies match `cookie` under `mask`.
 
-    The switch has an index for whole cookies, so the driver sends one request for each changed entity.
+    The switch has an index for exact cookie matches, so the driver sends one request for each changed cookie.
     """
     body = pack(">HH4xB3xII4xQQ", ofp.OFPMP_FLOW, 0, table, ofp.OFPP_ANY, ofp.OFPG_ANY, cookie, mask)
     return message(MessageType.MULTIPART_REQUEST, xid, body + _EMPTY_MATCH)
@@ -155,7 +159,10 @@ def set_packet_in_format(xid: int) -> bytes:
 
 
 class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
-    """The bands of a meter as its app has encoded them. The switch decides whether they are valid."""
+    """A wrapper that passes already encoded meter bands through os-ken.
+
+    Only the switch validates the bands.
+    """
 
     def __init__(self, data: bytes) -> None:
         super().__init__(type_=None, len_=len(data))
