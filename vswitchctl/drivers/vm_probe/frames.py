@@ -14,7 +14,7 @@ from os_ken.lib.packet import arp, ethernet, icmpv6, in_proto, ipv6, packet, vla
 from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IPV6
 
 PROBE_MAC: Final = "02:76:73:68:6c:74"
-"""The sender of all probes. This locally administered address contains the letters 'vshlt'."""
+"""The source MAC address of all probes, a locally administered address that spells 'vshlt' in ASCII."""
 
 _PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
 """The interface identifier of PROBE_MAC (RFC 4291 appendix A)."""
@@ -25,7 +25,7 @@ _SOLICITED_NODE: Final = int(IPv6Address("ff02::1:ff00:0"))
 _NO_ADDRESS: Final = str(IPv4Address(0))
 
 MAX_SEARCH_PREFIX: Final = 24
-"""A search asks for the addresses of the /24 that contains the expected address."""
+"""The search for a VM's actual IPv4 address covers at most the /24 around the expected address."""
 
 _ARP_TARGET: Final = slice(-4, None)
 
@@ -69,13 +69,15 @@ def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
     interface = ip_interface(address)
     subnet = interface.network
     if isinstance(subnet, IPv6Network):
-        # A host replies to a ping of all nodes from its address that is closest to the sender (RFC 6724).
+        # A VM replies to an all-nodes ping from the address that best matches the ping's source (RFC 6724).
+        # The probe therefore uses a source address in the expected subnet.
         source = IPv6Address(int(subnet.network_address) | _PROBE_IDENTIFIER & int(subnet.hostmask))
         echo = icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=icmpv6.echo())
         if source != interface.ip:
             yield _icmpv6_frame(_ALL_NODES_MAC, tag, str(source), _ALL_NODES, echo)
         return
-    # The probes differ only in their last field, and the library is slow at building hundreds of frames.
+    # The ARP probes differ only in their target address. A template is reused, because os-ken is slow at
+    # building hundreds of frames.
     template = bytearray(unicast_probe(mac, tag, address)[: 46 if tag else 42])
     neighbourhood = IPv4Network((int(interface.ip), max(subnet.prefixlen, MAX_SEARCH_PREFIX)), strict=False)
     for candidate in neighbourhood:

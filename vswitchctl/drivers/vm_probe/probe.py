@@ -14,7 +14,7 @@ from vswitchctl.drivers.vm_probe.tap_socket import TapSocket
 ATTEMPTS: Final = 5
 
 MAX_SEARCHES: Final = 16
-"""One call searches for the actual address of at most this many silent interfaces."""
+"""`probe_interfaces` searches for the actual IP address of at most this many unresponsive interfaces."""
 
 MAX_SENDERS: Final = 1024
 """At most this many unexpected addresses are recorded for one device."""
@@ -22,7 +22,10 @@ MAX_SENDERS: Final = 1024
 
 @dataclass(frozen=True, slots=True)
 class ProbeTarget:
-    """An interface behind a TAP device. Addresses look like '10.1.0.5/24'. `tag` is 0 if untagged."""
+    """A VM interface to probe through its TAP device.
+
+    The addresses have the form '10.1.0.5/24'. `tag` is the VLAN ID, or 0 for an untagged interface.
+    """
 
     device: str
     mac: str
@@ -58,7 +61,8 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
             for position, (number, is_ipv6) in enumerate(sorted(waiting)):
                 search = attempt == 2 and position < MAX_SEARCHES
                 taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
-            # Sending can take most of an attempt's time, and the replies must still be read.
+            # Sending can use up most of an attempt's time, so a tenth of the timeout is always left for the
+            # replies.
             deadline = max(started + timeout * (attempt + 1) / ATTEMPTS, time.monotonic() + timeout / 10)
             for device, frame in taps.receive(deadline):
                 sender = frames.sender_of(frame) if device in senders else None

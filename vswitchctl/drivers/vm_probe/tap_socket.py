@@ -28,7 +28,7 @@ _ECHO_REPLY, _SOLICITATION, _ADVERTISEMENT = 129, 135, 136
 
 MAX_FRAME_BYTES: Final = 128
 MAX_BUFFER_BYTES: Final = 8 << 20
-"""The buffer holds the replies of several thousand VMs."""
+"""The size of the socket's receive buffer, which holds the replies of several thousand VMs."""
 
 _FILTER: Final = bpf.assemble(
     [
@@ -52,7 +52,7 @@ _FILTER: Final = bpf.assemble(
 
 
 class TapSocket:
-    """One socket for all devices of the host. Its methods raise OSError."""
+    """A packet socket that serves all network devices of the host. The methods may raise OSError."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL))
@@ -60,7 +60,7 @@ class TapSocket:
             program = ctypes.create_string_buffer(_FILTER, len(_FILTER))
             pointer = struct.pack("HP", len(_FILTER) // bpf.INSTRUCTION_BYTES, ctypes.addressof(program))
             self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, pointer)
-            # A probe must not wait in the queue of a rate limit.
+            # Probes bypass the device's qdisc, so that a rate limit cannot delay them.
             self._socket.setsockopt(_SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
             try:
                 self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, MAX_BUFFER_BYTES)
@@ -73,7 +73,8 @@ class TapSocket:
     def send(self, device: str, frames: Iterable[bytes]) -> None:
         """Send frames to the VM behind a TAP device."""
         self._socket.settimeout(0)
-        with suppress(OSError):  # The device is gone, down or full, so the VM counts as silent.
+        # Sending fails if the device is missing, down or congested. The VM then counts as not replying.
+        with suppress(OSError):
             for frame in frames:
                 self._socket.sendto(frame, (device, 0))
 
@@ -88,7 +89,7 @@ class TapSocket:
             yield device, frame
 
     def has_lost_frames(self) -> bool:
-        """Check whether the buffer has overflowed since the last call."""
+        """Check whether the socket's receive buffer has overflowed since the last call."""
         _, drops = struct.unpack("II", self._socket.getsockopt(_SOL_PACKET, _PACKET_STATISTICS, 8))
         return bool(drops)
 
