@@ -1,9 +1,9 @@
-"""One driver per outside system; nothing else does I/O on the host."""
+"""Drivers that perform the I/O on a host, with one driver for each external system."""
 
 import os
 import warnings
 
-# os-ken installs eventlet, and `ovs.poller` imports it only to check that it is not in use. Without its DNS
-# resolver, eventlet loads in 20 ms instead of 300 ms.
+# os-ken depends on eventlet, and `ovs.poller` imports eventlet only to check that eventlet is not in use.
+# Disabling eventlet's DNS resolver shortens that import from 300 ms to 20 ms.
 os.environ.setdefault("EVENTLET_NO_GREENDNS", "yes")
 warnings.filterwarnings("ignore", r"\s*Eventlet is deprecated")

@@ -27,7 +27,7 @@ class NicRecords:
         self.directory = directory
 
     def read(self) -> dict[str, str]:
-        """Return the text of each NIC."""
+        """Return the contents of each NIC's record file, keyed by NIC name."""
         try:
             return {file.name: file.read_text("utf-8", "replace") for file in self.directory.glob("[!.]*")}
         except OSError as error:
@@ -49,7 +49,7 @@ class NicRecords:
 
 
 class BootRecords:
-    """The records of one host."""
+    """The files that record for the next boot which uplink NICs this host shares or uses."""
 
     def __init__(self, state_dir: Path, run_dir: Path) -> None:
         self.shared = NicRecords(state_dir / "shared-nics")
@@ -57,7 +57,10 @@ class BootRecords:
         self._run_dir = run_dir
 
     def take_released(self) -> set[str]:
-        """Return the shared NICs that the script has left to the host, and delete the script's markers."""
+        """Return the shared NICs that the boot script left for the host to configure.
+
+        The method also deletes the marker files with which the script reported these NICs.
+        """
         markers = list(self._run_dir.glob("released-*"))
         for marker in markers:
             marker.unlink(missing_ok=True)
@@ -65,6 +68,6 @@ class BootRecords:
 
 
 def lacks_boot_service() -> bool:
-    """Return whether systemd runs this host but would not start the script at the next boot."""
+    """Return whether this host uses systemd but has not enabled vswitchctl-host-network.service."""
     link = Path("/etc/systemd/system/multi-user.target.wants", BOOT_UNIT)
     return Path("/run/systemd/system").is_dir() and not link.is_file()

@@ -22,10 +22,13 @@ REPEAT_ROUNDS: Final = 4
 """Requests that got no reply are sent again after this many rounds."""
 
 IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PROBE = 10, 23, 3
-"""With PROBE, the kernel never fragments a packet and ignores the cached path MTU: ip(7), ipv6(7)."""
+"""The socket options for path MTU discovery, and their value `PROBE` (see ip(7) and ipv6(7)).
+
+With `PROBE`, the kernel never fragments a packet and ignores the cached path MTU.
+"""
 
 REPLY: Final = {4: 0, 6: 129}
-"""The ICMP types by IP version: RFC 792, and RFC 4443 section 4."""
+"""The ICMP type of an echo reply for each IP version (RFC 792, and RFC 4443 section 4)."""
 
 IP_HEADER: Final = {4: 20, 6: 40}
 _ICMP: Final = struct.Struct("!BBHHH")
@@ -53,14 +56,15 @@ def echoes(sizes: Mapping[str, int]) -> dict[str, Echo]:
 
 
 class _Pinger:
-    """The requests to one address. The sequence number of a request is the size of its IP packet."""
+    """Pings one address. Each request carries the size of its IP packet as its sequence number."""
 
     def __init__(self, address: str, size: int) -> None:
         self._version, self._size = ip_address(address).version, size
         self._identifier = int.from_bytes(os.urandom(2))
         self._largest = self._searched_from = 0
         self.socket = _open_socket(self._version)
-        with suppress(OSError):  # There is no route, so no reply will come.
+        # Connecting fails if there is no route. The address then counts as unreachable.
+        with suppress(OSError):
             self.socket.connect((address, 0))
 
     @property
@@ -74,7 +78,8 @@ class _Pinger:
         if repeat or self._searched_from != self._largest:
             self._searched_from = self._largest
             for size in self._sizes():
-                with suppress(OSError):  # The local device's MTU is too small, or there is no route.
+                # Sending fails if the local device's MTU is too small, or if there is no route.
+                with suppress(OSError):
                     self.socket.send(self._request(size))
 
     def _sizes(self) -> Iterator[int]:
@@ -86,7 +91,8 @@ class _Pinger:
         if not self._largest:
             yield IP_HEADER[self._version] + _ICMP.size
             return
-        # Each round finds one more bit of the difference between the largest reply and the path MTU.
+        # Try sizes that exceed the largest successful size by powers of two. Each round thus finds one more
+        # bit of the remaining difference to the path MTU.
         steps = (self._size - self._largest - 1).bit_length()
         yield from (self._largest + (1 << step) for step in reversed(range(steps)))
 
@@ -96,11 +102,13 @@ class _Pinger:
 
     def receive(self) -> None:
         is_raw = self.socket.type == socket.SOCK_RAW
-        with suppress(OSError, struct.error):  # An ICMP error has arrived, or a packet that is too short.
+        with suppress(OSError, struct.error):  # Ignore ICMP errors and truncated packets.
             data = self.socket.recv(128)
-            offset = (data[0] & 0x0F) * 4 if is_raw and self._version == 4 else 0  # raw(7)
+            # A raw IPv4 socket also returns the IP header (raw(7)).
+            offset = (data[0] & 0x0F) * 4 if is_raw and self._version == 4 else 0
             kind, _, _, identifier, size = _ICMP.unpack_from(data, offset)
-            # An echo socket has an identifier of its own, and receives only its own replies.
+            # Only a raw socket needs the identifier check. For an echo socket, the kernel chooses the
+            # identifier and filters the replies.
             if kind == REPLY[self._version] and (identifier == self._identifier or not is_raw):
                 self._largest = max(self._largest, min(size, self._size))
 

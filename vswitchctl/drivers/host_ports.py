@@ -1,4 +1,7 @@
-"""Ports by which the host itself uses uplinks, read without netlink: commands have to start fast."""
+"""Find the bridge ports through which the host itself uses the NICs of its uplinks.
+
+The module reads sysfs instead of netlink, so that commands start quickly.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,12 @@ from vswitchctl.model.state.resources import parse_alias
 
 
 def moved_devices() -> list[str]:
-    """Devices that this host uses a port of ours for, by sysfs: for commands that run without the daemon."""
+    """Return the uplink NICs that the host uses through a bridge port that vswitchctl created.
+
+    The function reads sysfs, so commands can call it while the daemon is not running.
+    """
     devices = Path("/sys/class/net")
-    marks = {path.parent.name: path.read_text() for path in devices.glob("*/ifalias")}
-    return [name for name in sorted(marks) if parse_alias(marks.get(host_port(name), "").strip()) is not None]
+    aliases = {path.parent.name: path.read_text() for path in devices.glob("*/ifalias")}
+    return [
+        name for name in sorted(aliases) if parse_alias(aliases.get(host_port(name), "").strip()) is not None
+    ]

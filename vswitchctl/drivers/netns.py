@@ -1,4 +1,4 @@
-"""Enter a named network namespace with the calling thread; sockets that it opens there stay in it."""
+"""Run code in a named network namespace. A socket stays in the namespace in which it was opened."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
 
 NETNS_DIR = Path("/run/netns")
-"""Where named network namespaces are: ip-netns(8)."""
+"""The directory that contains the named network namespaces (see ip-netns(8))."""
 
 Result = TypeVar("Result")
 
@@ -101,6 +101,7 @@ def _enter_and_compare(pid: int, namespace: str) -> bool:
     except (UserError, FileNotFoundError, ProcessLookupError):  # The namespace or the process is gone.
         return False
     except OSError as error:
-        if error.errno == errno.EINVAL:  # The name exists, but no namespace is mounted on it.
+        # The namespace's file exists, but no namespace is mounted on the file.
+        if error.errno == errno.EINVAL:
             return False
         raise
