@@ -1,7 +1,7 @@
-"""Packets that the switch sends itself: TCP resets, ICMP errors, ARP, ND and gratuitous ARP. Pure.
+"""Build the packets that the switch itself sends: TCP segments, ICMP errors, ARP and neighbour discovery.
 
-Frames are untrusted input: no function raises on one. None means no answer, because the standards forbid one
-or the frame cannot be parsed.
+Frames are untrusted input, and a malformed frame never raises an exception. A function returns None if the
+standards forbid a reply or if the frame cannot be parsed.
 """
 
 from __future__ import annotations
@@ -14,82 +14,96 @@ from vswitchctl.frames import Station
 from vswitchctl.pipeline.ip import ICMP, ICMPV6, TCP, UDP, IpPacket, read_ip
 
 PORT_UNREACHABLE = {4: (3, 3), 6: (1, 4)}
-"""Version -> type and code: RFC 792; RFC 4443 section 3.1."""
+"""The ICMP type and code of "port unreachable", by IP version (RFC 792, RFC 4443 section 3.1)."""
 PROHIBITED = {4: (3, 13), 6: (1, 1)}
-"""Communication administratively prohibited: RFC 1812 section 5.2.7.1; RFC 4443 section 3.1."""
+"""The ICMP type and code of "communication administratively prohibited", by IP version.
+
+See RFC 1812 section 5.2.7.1 and RFC 4443 section 3.1.
+"""
 TIME_EXCEEDED = {4: (11, 0), 6: (3, 0)}
-"""TTL or hop limit exceeded in transit: RFC 792; RFC 4443 section 3.3."""
+"""The ICMP type and code of "time exceeded in transit", by IP version (RFC 792, RFC 4443 section 3.3)."""
 NO_ROUTE = {4: (3, 0), 6: (1, 0)}
-"""Net unreachable, RFC 792; no route to destination, RFC 4443 section 3.1."""
+"""The ICMP type and code that report a missing route, by IP version (RFC 792, RFC 4443 section 3.1)."""
 
 PACKET_TOO_BIG = {4: (3, 4), 6: (2, 0)}
-"""Fragmentation needed and DF set, RFC 792 and RFC 1191 section 4; packet too big, RFC 4443 section 3.2."""
+"""The ICMP type and code of "fragmentation needed" (IPv4) and "packet too big" (IPv6).
+
+See RFC 792, RFC 1191 section 4 and RFC 4443 section 3.2.
+"""
 
 LONGEST = {4: 576, 6: 1280}
-"""Bytes of the IP packet that holds an error: RFC 1812 section 4.3.2.3; RFC 4443 section 2.4c."""
+"""The maximum size in bytes of an IP packet that contains an ICMP error, by IP version.
+
+See RFC 1812 section 4.3.2.3 and RFC 4443 section 2.4c.
+"""
 
 _V4_ERRORS = frozenset({3, 4, 5, 11, 12})
-"""Destination Unreachable, Source Quench, Redirect, Time Exceeded, Parameter Problem: RFC 1122 3.2.2."""
+"""The ICMPv4 types that are error messages (RFC 1122 section 3.2.2).
+
+The types are Destination Unreachable, Source Quench, Redirect, Time Exceeded and Parameter Problem.
+"""
 
 _V6_REDIRECT, _V6_FIRST_INFORMATIONAL = 137, 128
-"""RFC 4443 section 2.4e: no error about a redirect, nor about an error (types below 128)."""
+"""ICMPv6 redirects and errors (types below 128) must not trigger an error (RFC 4443 section 2.4e)."""
 
 _FIN, _SYN, _RST, _ACK = 1, 2, 4, 16
-"""RFC 9293 section 3.1."""
+"""The flag bits of the TCP header (RFC 9293 section 3.1)."""
 
 
 def reject(frame: bytes) -> bytes | None:
-    """The rejection of a frame, as from its receiver: a TCP reset, else an ICMP error."""
+    """Return the TCP reset or ICMP error that rejects a frame on behalf of its receiver."""
     packet = read_ip(frame)
     if packet is None:
         return None
     if packet.protocol == TCP:
         return _reset(packet)
-    kinds = PORT_UNREACHABLE if packet.protocol == UDP else PROHIBITED
-    return _error(packet, *kinds[packet.version], packet.dst_mac, packet.dst)
+    error_types = PORT_UNREACHABLE if packet.protocol == UDP else PROHIBITED
+    return _error(packet, *error_types[packet.version], packet.dst_mac, packet.dst)
 
 
 def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
-    """Two empty TCP segments, from this one's receiver and from its sender, that acknowledge all data so far.
+    """Return two empty TCP segments that acknowledge all data up to the end of the given segment.
 
-    None where this one opens or ends a connection. The receiver's window is unknown, so it is the largest.
+    The first segment comes from the receiver of `frame`, and the second segment comes from its sender. The
+    receiver's window is unknown, so its segment advertises the maximum. Return None if `frame` opens or
+    closes a connection.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not packet.first or len(packet.payload) < 20:
         return None
-    port, to, seq, ack, offset, flags, window = unpack_from(">HHIIBBH", packet.payload)
+    src_port, dst_port, seq, ack, offset, flags, window = unpack_from(">HHIIBBH", packet.payload)
     if flags & (_FIN | _SYN | _RST | _ACK) != _ACK:
         return None
-    after = (seq + packet.length - (offset >> 4) * 4) & 0xFFFFFFFF
-    turned = replace(packet, src=packet.dst, dst=packet.src, src_mac=packet.dst_mac, dst_mac=packet.src_mac)
+    next_seq = (seq + packet.length - (offset >> 4) * 4) & 0xFFFFFFFF
+    reverse = replace(packet, src=packet.dst, dst=packet.src, src_mac=packet.dst_mac, dst_mac=packet.src_mac)
     return (
-        _segment(packet, to, port, ack, after, _ACK, 0xFFFF),
-        _segment(turned, port, to, after, ack, _ACK, window),
+        _segment(packet, dst_port, src_port, ack, next_seq, _ACK, 0xFFFF),
+        _segment(reverse, src_port, dst_port, next_seq, ack, _ACK, window),
     )
 
 
 def answered(frame: bytes, older: int = 0) -> bytes | None:
-    """An empty TCP segment from the receiver of this one, as it may have sent before this one arrived.
+    """Return an empty TCP segment that the receiver of `frame` could have sent before `frame` arrived.
 
-    older: how many bytes before this segment it acknowledges. None where this one opens a connection, or
-    resets it.
+    The acknowledgement number is the sequence number of `frame` minus `older`. Return None if `frame` opens
+    or resets a connection.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not _one_to_one(packet) or len(packet.payload) < 20:
         return None
-    port, to, seq, ack, _, flags = unpack_from(">HHIIBB", packet.payload)
+    src_port, dst_port, seq, ack, _, flags = unpack_from(">HHIIBB", packet.payload)
     if flags & (_SYN | _RST | _ACK) != _ACK:
         return None
-    return _segment(packet, to, port, ack, seq - older & 0xFFFFFFFF, _ACK, 0xFFFF)
+    return _segment(packet, dst_port, src_port, ack, seq - older & 0xFFFFFFFF, _ACK, 0xFFFF)
 
 
 def icmp_error(
     frame: bytes, kind: int, code: int, source_mac: bytes, source_ip: bytes, mtu: int = 0
 ) -> bytes | None:
-    """An ICMP or ICMPv6 error (by the frame's version) to the frame's sender, which quotes the frame.
+    """Return an ICMP or ICMPv6 error that quotes a frame and is addressed to the frame's sender.
 
-    source_mac, source_ip: of the error's sender, as 6 and as 4 or 16 bytes; None where the address is of the
-    other version. mtu: of the next hop, where the error is about that (path MTU discovery).
+    The error comes from `source_mac` (6 bytes) and `source_ip` (4 or 16 bytes). `mtu` is the next hop's MTU
+    in an error for path MTU discovery. Return None if `source_ip` and the frame have different IP versions.
     """
     packet = read_ip(frame)
     if packet is None or len(source_ip) != len(packet.src) or len(source_mac) != 6:
@@ -98,67 +112,67 @@ def icmp_error(
 
 
 def who_has(source_mac: bytes, source_ip: bytes, target_ip: bytes) -> bytes:
-    """An ARP request (RFC 826) for an address of 4 bytes; a neighbour solicitation (RFC 4861 4.3) for 16."""
+    """Return an ARP request for an IPv4 address, or a neighbour solicitation for an IPv6 address.
+
+    See RFC 826 and RFC 4861 section 4.3.
+    """
     build_request = frames.arp_request if len(target_ip) == 4 else frames.neighbour_solicitation
     return build_request(Station(source_mac, source_ip), target_ip)
 
 
 def address_announcement(mac: bytes, ip: bytes, *, router: bool = False) -> bytes:
-    """Announce to a whole network that an address is at this MAC: ARP and neighbour caches change at once.
+    """Return a frame that updates the MAC address of `ip` in all ARP or neighbour caches of a network.
 
-    A gratuitous ARP request (RFC 5227 section 3) for an address of 4 bytes; an unsolicited neighbour
-    advertisement (RFC 4861 section 7.2.6) for one of 16. router: the machine forwards; hosts remove one that
-    advertises otherwise from their default routers.
+    For IPv4, the frame is a gratuitous ARP request (RFC 5227 section 3). For IPv6, the frame is an
+    unsolicited neighbour advertisement (RFC 4861 section 7.2.6). Set `router` if the sender is a router, or
+    the receivers will remove the sender from their default routers.
     """
     if len(ip) == 4:
         return who_has(mac, ip, ip)
     return frames.neighbour_advertisement(Station(mac, ip), router=router)
 
 
-# -- what gets no answer -----------------------------------------------------------------------------------
-
-
 def _one_to_one(packet: IpPacket) -> bool:
-    """Whether a packet is unicast, from a valid source, and no later fragment: no other gets an answer."""
-    group = (packet.src_mac[0] | packet.dst_mac[0]) & 1
+    """Check whether a packet may get a reply.
+
+    The packet must be unicast and have a valid source address. A fragment must be the first fragment.
+    """
+    is_multicast = (packet.src_mac[0] | packet.dst_mac[0]) & 1
     if packet.version == 4:
-        fine = 0 < packet.src[0] < 224 and packet.src[0] != 127 and packet.dst[0] < 224
+        valid_addresses = 0 < packet.src[0] < 224 and packet.src[0] != 127 and packet.dst[0] < 224
     else:
-        fine = packet.src[0] != 0xFF and any(packet.src) and packet.dst[0] != 0xFF
-    return fine and not group and packet.first
+        valid_addresses = packet.src[0] != 0xFF and any(packet.src) and packet.dst[0] != 0xFF
+    return valid_addresses and not is_multicast and packet.first
 
 
 def _is_error(packet: IpPacket) -> bool:
-    """Whether a packet is an ICMP error, or could be one: no error is sent about it."""
-    kind = packet.payload[0] if packet.payload else None
+    """Check whether a packet is or could be an ICMP error, which must not trigger another error."""
+    icmp_type = packet.payload[0] if packet.payload else None
     if packet.version == 4 and packet.protocol == ICMP:
-        return kind is None or kind in _V4_ERRORS
+        return icmp_type is None or icmp_type in _V4_ERRORS
     if packet.version == 6 and packet.protocol == ICMPV6:
-        return kind is None or kind < _V6_FIRST_INFORMATIONAL or kind == _V6_REDIRECT
+        return icmp_type is None or icmp_type < _V6_FIRST_INFORMATIONAL or icmp_type == _V6_REDIRECT
     return False
 
 
-# -- writing -----------------------------------------------------------------------------------------------
-
-
 def _reset(packet: IpPacket) -> bytes | None:
-    """The reset that a TCP segment to a closed port gets: RFC 9293 section 3.10.7.1."""
+    """Return the TCP reset with which a closed port replies to a segment (RFC 9293 section 3.10.7.1)."""
     if not _one_to_one(packet) or len(packet.payload) < 20:
         return None
-    to, back_from, seq, ack, offset, flags = unpack_from(">HHIIBB", packet.payload)
-    data = packet.length - (offset >> 4) * 4
-    if flags & _RST or offset >> 4 < 5 or data < 0:
+    src_port, dst_port, seq, ack, offset, flags = unpack_from(">HHIIBB", packet.payload)
+    data_length = packet.length - (offset >> 4) * 4
+    if flags & _RST or offset >> 4 < 5 or data_length < 0:
         return None
     if flags & _ACK:
-        seq, ack, answer = ack, 0, _RST
+        seq, ack, reply_flags = ack, 0, _RST
     else:
-        length = data + bool(flags & _SYN) + bool(flags & _FIN)
-        seq, ack, answer = 0, (seq + length) & 0xFFFFFFFF, _RST | _ACK
-    return _segment(packet, back_from, to, seq, ack, answer, 0)
+        length = data_length + bool(flags & _SYN) + bool(flags & _FIN)
+        seq, ack, reply_flags = 0, (seq + length) & 0xFFFFFFFF, _RST | _ACK
+    return _segment(packet, dst_port, src_port, seq, ack, reply_flags, 0)
 
 
 def _segment(packet: IpPacket, port: int, to: int, seq: int, ack: int, flags: int, window: int) -> bytes:
-    """An empty TCP segment to the sender of a packet."""
+    """Return an empty TCP segment that is addressed to the sender of `packet`."""
     sender, receiver = Station(packet.dst_mac, packet.dst), Station(packet.src_mac, packet.src)
     return frames.tcp_segment(sender, receiver, (port, to), seq=seq, ack=ack, flags=flags, window=window)
 

@@ -1,10 +1,11 @@
-"""Underlay: VXLAN and Geneve tunnel endpoints (VTEP), on the bridge with the device towards other hosts.
+"""The flows that terminate VXLAN and Geneve tunnels on the underlay bridge.
 
-Table underlay. Incoming frames are copies, for the kernel has them, too; so all but a few are dropped. Open
-vSwitch decapsulates tunnel packets, and learns a neighbour's MAC, where the frame would go to a port with an
-address, which is the bridge's own device.
+The underlay bridge contains the network device that leads to the other hosts. The kernel also receives every
+frame of that device, so table underlay drops most frames. Tunnel packets, ARP and neighbour advertisements go
+to the bridge's local port. Open vSwitch decapsulates packets and learns neighbours only on output to such a
+port with an IP address.
 
-On other bridges, table output drops frames that it would decapsulate, too:
+On all other bridges, table output drops forged tunnel packets that Open vSwitch would also decapsulate. See
 `features/tunnels/forged_packets.py`.
 """
 
@@ -36,10 +37,10 @@ from vswitchctl.pipeline.registers import NETWORK
 from vswitchctl.pipeline.tables import OUTPUT, UNDERLAY, Table
 
 TUNNEL = 100
-"""Priority: none of these flows match the same frame."""
+"""The priority of all flows in table underlay. One priority is enough, because the flows do not overlap."""
 
 FORGED = 200
-"""Priority in table output: above every flow that outputs."""
+"""The priority that drops forged tunnel packets in table output. It overrides all output flows."""
 
 _OUT = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])
 _NATIVE = Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port")}, [output(Var("to"))])
@@ -92,20 +93,22 @@ def _forged(networks: Iterable[SwitchNetwork], guard: TunnelGuard) -> Iterator[F
 
 @dataclass(frozen=True)
 class Underlay:
-    """App: tunnel endpoints of the userspace datapath."""
+    """The app that terminates tunnels on the userspace datapath."""
 
     name: str = "underlay"
     tables: tuple[Table, ...] = (UNDERLAY,)
     reads: tuple[str, ...] = ("owner", "ports", "underlay", "networks", "tunnel_guard")
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
-        """What Open vSwitch itself sends goes out: tunnels, ARP requests and neighbour solicitations.
+        """Yield the underlay flows of one bridge.
 
-        The host's own untagged frames pass between a trunk and the port that the host has in its place.
+        The tunnel packets, ARP requests and neighbour solicitations of Open vSwitch leave through the
+        underlay device. The host's own untagged frames pass between a trunk and the port that replaces the
+        trunk device for the host.
         """
-        for one in switch.ports:
-            if one.native is not None:
-                yield _NATIVE(cookie(one.owner), port=one.ofport, to=one.native)
+        for switch_port in switch.ports:
+            if switch_port.native is not None:
+                yield _NATIVE(cookie(switch_port.owner), port=switch_port.ofport, to=switch_port.native)
         if switch.tunnel_guard is not None:
             yield from _forged(switch.networks, switch.tunnel_guard)
         if switch.underlay is None:
@@ -114,8 +117,8 @@ class Underlay:
         yield _OUT(mark, port=port)
         for version in versions:
             yield _NEIGHBOUR[version](mark, port=port)
-            for udp in udp_ports:
-                yield _IN[version](mark, port=port, udp=udp)
+            for udp_port in udp_ports:
+                yield _IN[version](mark, port=port, udp=udp_port)
 
 
 APP = Underlay()

@@ -1,16 +1,20 @@
-"""Stateful ACL rules on conntrack: one zone per interface; rules cost flows per set of ACLs, not per port.
+"""The ACL app, which implements stateful firewall rules with conntrack.
 
-Tables ct, acl_set, acl and commit, once for what interfaces send (from: 40, 45, 50, 55) and once for what
-they receive (to: 90, 95, 100, 105). Registers go through conntrack unchanged, but behind it a packet may meet
-newer flows: so an interface's ACLs are looked up there, and are never outdated.
+Each interface has its own conntrack zone. Ports with the same set of ACLs share the flows of the rules.
 
-Every packet of a connection's original direction is matched against the rules, so that revoking a rule ends
-what it had allowed: the connection is marked, and its replies are dropped from then on.
+A packet passes four tables in each direction: ct, acl_set, acl and commit. The outbound tables have the
+suffix `_from` (40, 45, 50, 55), and the inbound tables have the suffix `_to` (90, 95, 100, 105). Conntrack
+preserves the registers, but the flows may change while a packet is in conntrack. The ACLs of an interface are
+therefore looked up after conntrack, so that the result is never outdated.
 
-Open vSwitch matches no ports in fragments, but conntrack reassembles packets. For the first fragment it knows
-the ports, so stateful rules match the connection's (of ICMP the type), which are the packet's own in its
-original direction. For later fragments Open vSwitch 3.1 knows the connection state alone. They pass: without
-the first, which the rules decide about, no receiver can reassemble the packet.
+The rules check every packet in the original direction of a connection. Revoking a rule therefore ends the
+connections that the rule allowed. The switch marks such a connection, and drops its replies from then on.
+
+Open vSwitch cannot match the ports of a fragment, but conntrack reassembles the packet and reports the ports
+for the first fragment. Stateful rules therefore match the ports or the ICMP type of the connection. In the
+original direction, these values equal the packet's own values. For later fragments, Open vSwitch 3.1 reports
+only the connection state. Later fragments are allowed, because the rules check the first fragment and the
+receiver cannot reassemble the packet without that fragment.
 """
 
 from __future__ import annotations
@@ -36,25 +40,28 @@ from vswitchctl.pipeline.tables import (
 
 
 def _of_rule(rule: AclRule, number: int) -> tuple[Entry, ...]:
-    """The flows of a rule, compiled once for all bridges."""
+    """Return the flows of an ACL rule from a cache that all bridges share."""
     return _latest(rule.owner, rule.position, number)(rule, number)
 
 
 @lru_cache(maxsize=16384)
 def _latest(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
-    """What was compiled for a place in an ACL. A changed rule replaces the former one's flows."""
+    """Return the cache for the flows of the rule at one position of an ACL set.
+
+    If the rule changes, its new flows replace the cached flows.
+    """
     return Latest(lambda rule, number: tuple((TO if rule.inbound else FROM).rule(rule, number)))
 
 
 def _open(number: int, owner: Owner, covers_in: bool, covers_out: bool) -> Iterator[Flow]:
-    """Flows for the directions in which the set has no rules."""
+    """Yield the flows that allow all traffic in each direction for which an ACL set has no rules."""
     for direction, covers in ((FROM, covers_out), (TO, covers_in)):
         if not covers:
             yield from direction.open(number, cookie(owner))
 
 
 def _parts(acl_set: AclSet) -> Iterator[Part]:
-    """One part for directions without rules, and one for each rule."""
+    """Yield one group of flows for the directions without rules, and one group for each ACL rule."""
     number = acl_set.number
     yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _open)
     for rule in acl_set.rules:
@@ -69,18 +76,18 @@ def _states(owner: Owner) -> Iterator[Flow]:
 
 @dataclass(frozen=True)
 class Acl:
-    """App: the rules of ACLs. A bridge without any costs no flow."""
+    """The app that compiles ACL rules. It adds no flows to a bridge without ACLs."""
 
     name: str = "acl"
     tables: tuple[Table, ...] = (ACL_FROM, ACL_TO)
     reads: tuple[str, ...] = ("owner", "acl_sets", "carried")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Every rule of one bridge."""
+        """Yield the flows of all ACL rules of one bridge."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One part for each rule, so that a changed rule recompiles its own flows alone."""
+        """Yield a group of flows for each rule, so that only changed rules are compiled again."""
         if switch.acl_sets:
             yield Part("states", (switch.owner,), _states)
         for acl_set in switch.acl_sets:

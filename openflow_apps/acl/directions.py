@@ -56,36 +56,58 @@ from vswitchctl.pipeline.tables import (
 )
 
 BACK, UNFILTERED, ALONE, TRACKED, UNTRACKABLE, DEFAULT = 130, 120, 110, 100, 90, 0
-"""Priorities of table ct: a flood's copy back to its sender; packets exempt from ACLs; ICMP outside
-connections; IP of a port with ACLs; its other frames; the default. Of acl_set: TRACKED for a port with ACLs;
-DEFAULT."""
+"""The flow priorities in tables ct_from and ct_to.
+
+From highest to lowest, the flows match:
+- the copy of a flooded frame that would return to its sender,
+- packets that are exempt from ACLs,
+- ICMP messages that belong to no connection,
+- IP packets of a port with ACLs,
+- other frames of a port with ACLs,
+- all remaining frames.
+
+The acl_set tables use `TRACKED` for ports with ACLs, and `DEFAULT` for all other ports.
+"""
 
 REVOKED_TOLD, STATELESS_TOLD, STATELESS_REJECT = 120, 111, 110
 REVOKED, REFUSED_TOLD, REFUSED, HELPED, ALLOWED = 100, 95, 90, 81, 80
-"""Priorities of table commit. TOLD: with a TCP reset or ICMP error to the sender."""
+"""The flow priorities in tables commit_from and commit_to.
+
+The flows with `REVOKED_TOLD`, `STATELESS_TOLD` or `REFUSED_TOLD` also notify the sender with a TCP reset or
+an ICMP error.
+"""
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
-"""Conntrack helpers (ALG): IP protocol -> port of FTP and TFTP servers. Conntrack reads there which second
-connection is negotiated, and calls it related: ovs-actions(7), 'alg'."""
+"""The match field and the server port of the conntrack helpers for FTP and TFTP, by IP protocol.
+
+A helper reads the control connection, and classifies the negotiated data connection as related. See 'alg' in
+ovs-actions(7).
+"""
 
 LATER = (2, 2)
-"""ip_frag: any fragment but the first, ovs-fields(7)."""
+"""The ip_frag value and mask that match every fragment except the first. See ovs-fields(7)."""
 
 MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
-"""Connection mark: 1 once a packet of its original direction was denied."""
+"""This bit of ct_mark is set after the ACLs have denied a packet in the connection's original direction."""
 
 OPENER = Bits(f.CT_MARK, 1, 1, "ct_mark")
-"""Connection mark: 1 where the interface that the zone belongs to opened the connection. Tells a packet's
-direction where ct_state does not (`openflow_apps/conntrack/transferred_connections.py`)."""
+"""This bit of ct_mark is set if the interface that owns the conntrack zone opened the connection.
+
+After a live migration, ct_state does not show a packet's direction, so the flows use this bit instead. See
+`openflow_apps/conntrack/transferred_connections.py`.
+"""
 
 
 def _is(*flags: int) -> tuple[int, int]:
-    """A match on ct_state: all of the flags."""
+    """Return the value and mask of a ct_state match that requires all of the given flags."""
     return sum(flags), sum(flags)
 
 
 class Direction:
-    """The tables for one direction. peer: family (0: MAC) -> the field with the other side's address."""
+    """The ACL tables and flow templates for either inbound or outbound packets.
+
+    `peer` maps an IP version to the field that holds the peer's address. The key 0 stands for MAC addresses.
+    """
 
     def __init__(
         self, tables: tuple[Table, Table, Table, Table, Table], port: Field | Bits, peer: dict[int, Field]
@@ -96,14 +118,23 @@ class Direction:
         self.inbound = port is OUT_PORT
         entering = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
         tracked = [Template(self.ct, TRACKED, {port: Var("port"), f.ETH_TYPE: ip}, entering) for ip in IPS]
-        held = Template(self.set, TRACKED, {port: Var("port")}, [load(ACL_SET, Var("set"))], self.acl)
+        select_acl_set = Template(
+            self.set, TRACKED, {port: Var("port")}, [load(ACL_SET, Var("set"))], self.acl
+        )
         untrackable = Template(self.ct, UNTRACKABLE, {port: Var("port")})
-        # A flood has a copy for its ingress port, too, which conntrack would take for an incoming packet.
-        back = (
+        # Drop the copy of a flooded frame that is for the ingress port. Conntrack would mistake that copy for
+        # an inbound packet.
+        drop_own_flood = (
             [Template(CT_TO, BACK, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})] if self.inbound else []
         )
-        self.of_port = {False: (*tracked, held, *back), True: (*tracked, held, *back, untrackable)}
-        """By whether its rules cover the direction: what leads a port's packets through its zone to them."""
+        self.of_port = {
+            False: (*tracked, select_acl_set, *drop_own_flood),
+            True: (*tracked, select_acl_set, *drop_own_flood, untrackable),
+        }
+        """The templates that send a port's packets through conntrack to the port's ACL rules.
+
+        The key is true if the port has rules for this direction.
+        """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._around = [*self._unfiltered(), *self._alone(), *self._commits(), *recovered.templates()]
         self._states = [
@@ -118,23 +149,26 @@ class Direction:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in unfiltered(self.inbound))
 
     def _alone(self) -> Iterator[Template]:
-        """Match ICMP types that conntrack calls invalid against the rules without it.
+        """Yield the templates that bypass conntrack for the ICMP types that conntrack treats as invalid.
 
-        A copy of a flood that goes to conntrack starts with empty registers, but here with those of the copy
-        before.
+        The ACL rules still check these packets. The inbound templates reset the verdict registers, because a
+        flooded copy that bypasses conntrack inherits the registers of the previous copy.
         """
-        anew = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
-        for protocol, kinds in UNFOLLOWED.items():
+        reset_verdict = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
+        for protocol, icmp_types in UNFOLLOWED.items():
             ip = f.ETH_TYPE_IPV4 if protocol == f.PROTO_ICMP else f.ETH_TYPE_IPV6
-            for kind in kinds:
-                match: Match = {f.ETH_TYPE: ip, f.IP_PROTO: protocol, ICMP_TYPES[protocol]: kind}
-                yield Template(self.ct, ALONE, match, anew, self.set)
+            for icmp_type in icmp_types:
+                match: Match = {f.ETH_TYPE: ip, f.IP_PROTO: protocol, ICMP_TYPES[protocol]: icmp_type}
+                yield Template(self.ct, ALONE, match, reset_verdict, self.set)
 
     def _decided(self) -> Iterator[Template]:
-        """Verdicts by connection state: for all but packets of a connection's original direction."""
+        """Yield the templates that allow or drop a packet by its connection state.
+
+        The templates cover invalid packets, replies, related packets and non-first fragments.
+        """
         yield Template(self.acl, INVALID, {f.CT_STATE: _is(INV)})
-        for answer in (RPL, REL):
-            yield Template(self.acl, ENDED, {f.CT_STATE: _is(answer), f.CT_MARK: (1, 1)})
+        for state_flag in (RPL, REL):
+            yield Template(self.acl, ENDED, {f.CT_STATE: _is(state_flag), f.CT_MARK: (1, 1)})
         yield Template(self.acl, REPLY, {f.CT_STATE: _is(EST, RPL)}, goto=NEXT)
         yield Template(self.acl, REPLY, {f.CT_STATE: _is(NEW, REL)}, goto=self.commit)
         yield Template(self.acl, REPLY - 1, {f.CT_STATE: _is(REL)}, goto=NEXT)
@@ -145,33 +179,34 @@ class Direction:
             yield Template(self.acl, REPLY - 2, later, goto=self.commit)
 
     def _commits(self) -> Iterator[Template]:
-        """Commit new connections; set or clear their mark where the rules' verdict has changed."""
+        """Yield the templates that commit new connections, and update ct_mark if the ACL verdict changes."""
         established: Match = {f.CT_STATE: _is(EST), f.CT_MARK: (0, 1)}
         ended: Match = {f.CT_STATE: _is(EST), f.CT_MARK: (1, 1)}
         end, resume = ([load(MARK, value)] for value in (1, 0))
-        opened = [load(KNOWN, 1)] if self.inbound else [load(OPENER, 1), load(KNOWN, 1)]
-        noted = [] if self.inbound else [remembering()]
+        initial_marks = [load(KNOWN, 1)] if self.inbound else [load(OPENER, 1), load(KNOWN, 1)]
+        record_commit = [] if self.inbound else [remembering()]
         for ip in IPS:
             family: Match = {f.ETH_TYPE: ip}
             denied: Match = {**family, DENIED: 1, **established}
             yield Template(self.commit, REVOKED, denied, [ct(ZONE, commit=True, execute=end)])
-            fresh: Match = {**family, f.CT_STATE: _is(NEW)}
-            begin = [ct(ZONE, commit=True, execute=opened), *noted]
-            yield Template(self.commit, ALLOWED, fresh, begin, goto=NEXT)
+            new_connection: Match = {**family, f.CT_STATE: _is(NEW)}
+            begin = [ct(ZONE, commit=True, execute=initial_marks), *record_commit]
+            yield Template(self.commit, ALLOWED, new_connection, begin, goto=NEXT)
             for protocol, (port, server) in HELPERS.items():
-                helped = [ct(ZONE, commit=True, execute=opened, helper=server)]
-                match: Match = {**fresh, f.IP_PROTO: protocol, port: server}
-                yield Template(self.commit, HELPED, match, helped, goto=NEXT)
-            again: Match = {**family, **ended}
-            reply_actions = [ct(ZONE, commit=True, execute=resume), *noted]
-            yield Template(self.commit, ALLOWED, again, reply_actions, goto=NEXT)
+                commit_with_helper = [ct(ZONE, commit=True, execute=initial_marks, helper=server)]
+                match: Match = {**new_connection, f.IP_PROTO: protocol, port: server}
+                yield Template(self.commit, HELPED, match, commit_with_helper, goto=NEXT)
+            allowed_again: Match = {**family, **ended}
+            reply_actions = [ct(ZONE, commit=True, execute=resume), *record_commit]
+            yield Template(self.commit, ALLOWED, allowed_again, reply_actions, goto=NEXT)
         yield Template(self.commit, REFUSED, {DENIED: 1})
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
     def _rejects(self) -> Iterator[Template]:
-        """Action `reject`: drop, and answer unicast packets with a TCP reset or ICMP error.
+        """Yield the templates that drop a rejected packet and trigger a TCP reset or an ICMP error.
 
-        Only the port that a packet is for may answer it, and among a flood's copies that port is unknown.
+        Only unicast packets that were not flooded get a reply. Only the real destination may reply, and the
+        switch does not know which copy of a flooded packet reaches that destination.
         """
         punted = tenant_punt(Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER, self.commit)
         match: Match = {REJECTED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
@@ -186,7 +221,10 @@ class Direction:
         yield Template(self.commit, REFUSED_TOLD, {**match, DENIED: 1}, punted)
 
     def around(self, mark: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
-        """Flows that a bridge needs once beside its rules: two as long as no port has ACLs."""
+        """Yield the conntrack flows that all ports of a bridge share.
+
+        A bridge without ACLs needs only two default flows.
+        """
         for template in (
             *self._without,
             *(self._around if tracked else ()),
@@ -195,11 +233,11 @@ class Direction:
             yield template(mark)
 
     def states(self, mark: int) -> Iterator[Flow]:
-        """Verdicts by connection state, and the default deny."""
+        """Yield the flows that decide by connection state, and the flow that denies packets by default."""
         return (template(mark) for template in self._states)
 
     def open(self, number: int, mark: int) -> Iterator[Flow]:
-        """Allow everything in a direction without rules, packets that conntrack calls invalid included."""
+        """Yield the flows that allow all packets of this direction, even if conntrack finds them invalid."""
         match: Match = {ACL_SET: number}
         yield flow(self.acl, OPEN, match, goto=self.commit, cookie=mark)
         untracked: Match = {ACL_SET: number, f.CT_STATE: _is(INV)}
@@ -208,7 +246,7 @@ class Direction:
             yield open_to_all(number, mark)
 
     def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
-        """The flows of a rule of the set with this number."""
+        """Return the flows of one rule. `number` identifies the ACL set that contains the rule."""
         return flows_of_rule(self.side, rule, number)
 
 

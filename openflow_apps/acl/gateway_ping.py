@@ -1,9 +1,9 @@
-"""Match a gateway's ICMP echo replies (ping) against the ACLs of their receiver, without conntrack.
+"""Check a gateway's ping replies against the ACLs of their receiver, without using conntrack.
 
-The switch turns the request into the reply, and no Linux kernel can change ICMP fields: ovs-vswitchd does it,
-and executes the actions that follow one by one, each on its own packet (dpif_execute_with_help in
-lib/dpif.c). The result of `ct` would be lost on the way to the next table. So the request notes in a register
-whether conntrack knows the connection.
+The switch rewrites the echo request into the reply. No Linux kernel can change ICMP fields, so ovs-vswitchd
+rewrites the packet. It then executes each remaining action separately (dpif_execute_with_help in lib/dpif.c),
+so the result of a `ct` action would not reach the next table. The flows for the request therefore record in a
+register whether conntrack knows the connection.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from vswitchctl.pipeline.registers import ACL_SET, REMEMBERED, Bits
 from vswitchctl.pipeline.tables import ACL_TO, NEXT
 
 UNTRACKED = (0, 0x20)
-"""ct_state -trk, ovs-fields(7)."""
+"""The ct_state match -trk, which selects packets that have not passed conntrack. See ovs-fields(7)."""
 
 _NOW, _BEFORE = (Bits(REMEMBERED.field, REMEMBERED.offset + bit, 1, REMEMBERED.name) for bit in (0, 1))
 
@@ -32,9 +32,9 @@ _REPLIES: tuple[Match, ...] = tuple(
     }
     for version, protocol, kind in ((4, f.PROTO_ICMP, 0), (6, f.PROTO_ICMPV6, 129))
 )
-"""Echo replies that did not pass conntrack; those of endpoints have."""
+"""The matches for a gateway's echo replies. Unlike the replies of endpoints, these replies are untracked."""
 
-# Stateless rules come before these, stateful ones after them.
+# These flows have a lower priority than stateless ACL rules, and a higher priority than stateful rules.
 _JUDGED = [
     template
     for reply in _REPLIES
@@ -46,21 +46,24 @@ _JUDGED = [
 
 
 def remembering() -> Action:
-    """Note that the packet's connection is committed in the sender's zone from here on."""
+    """Return the action that records that this packet has committed a connection in the sender's zone."""
     return load(_NOW, 1)
 
 
 def forgetting() -> list[Action]:
-    """Clear the connection state of a request, and note whether its connection was known before."""
+    """Return the actions that clear the connection state of an echo request.
+
+    The actions first record in a register whether conntrack already knew the connection.
+    """
     return [move(KNOWN, _BEFORE), ct_clear()]
 
 
 def judged(mark: int) -> Iterator[Flow]:
-    """Flows that allow a reply in a known connection, as any other, and drop one without."""
+    """Yield the flows that allow a gateway's echo reply only if conntrack knows the connection."""
     return (template(mark) for template in _JUDGED)
 
 
 def open_to_all(number: int, mark: int) -> Flow:
-    """Allow all such replies for a set of ACLs without inbound rules."""
+    """Return the flow that allows all echo replies from gateways for an ACL set without inbound rules."""
     match: Match = {ACL_SET: number, f.CT_STATE: UNTRACKED}
     return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=mark)

@@ -1,4 +1,7 @@
-"""Compile one ACL rule to flows: its peers and ports as matches; allow, deny, reject and log as actions."""
+"""Compile one ACL rule to flows.
+
+The rule's peers and ports become matches. Its verdict (allow, deny or reject) and logging become actions.
+"""
 
 from __future__ import annotations
 
@@ -20,16 +23,22 @@ from vswitchctl.pipeline.registers import ACL_SET, DENIED, PUNT_RULE, REJECTED, 
 from vswitchctl.pipeline.tables import Table
 
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
-"""Priorities of table acl: stateless rules, connection state, stateful rules, directions without rules.
+"""The flow priorities in tables acl_from and acl_to.
 
-The rule at position n of its set has n less than its kind: 32 ACLs of 1000 places fit in each.
+Stateless rules are checked first, then the connection state, and then stateful rules. The last priority is
+for directions without rules. A rule's priority is `STATELESS` or `STATEFUL` minus the rule's position in its
+ACL set. Each of the two ranges has room for 32 ACLs with 1000 positions each.
 """
 
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
-"""Flags of ct_state, ovs-fields(7)."""
+"""The flag bits of the field ct_state. See ovs-fields(7)."""
 
 KNOWN = Bits(f.CT_MARK, 4, 1, "ct_mark")
-"""Connection mark: 1 once it is committed. A UDP flow without a reply stays +new, but is logged only once."""
+"""This bit of ct_mark is set when a connection is committed.
+
+A UDP connection without a reply keeps the state +new. The bit ensures that such a connection is logged only
+once.
+"""
 
 FAMILIES = {4: f.ETH_TYPE_IPV4, 6: f.ETH_TYPE_IPV6}
 PORTS = {f.PROTO_TCP: f.TCP_DST, f.PROTO_UDP: f.UDP_DST, f.PROTO_SCTP: f.SCTP_DST}
@@ -42,11 +51,17 @@ VALUES: frozenset[Field | Bits] = frozenset(
         *(f.CONJ_ID, f.CT_TP_DST, *PORTS.values()),
     )
 )
-"""Fields that differ between the flows of a rule. Nothing else in a match depends on their values."""
+"""The address, port and conjunction fields whose values differ between the flows of one rule.
+
+No other part of a match depends on these values, so a template can treat them as variables.
+"""
 
 
 SHAPES_KEPT = 4096
-"""Maximum number of cached templates. Port ranges have up to 16 masks, which are part of a shape."""
+"""The maximum number of cached templates.
+
+Port ranges use up to 16 masks, and each mask needs its own template.
+"""
 
 _SET = Var("set")
 _CLAUSES = {position: conjunction(Var("conjunction"), position, 2) for position in (1, 2)}
@@ -54,9 +69,9 @@ _DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE,
 
 
 class Side(NamedTuple):
-    """The tables of the rules for one direction: acl, and those where packets continue.
+    """The table for the ACL rules of one direction, and the tables to which the rules send packets.
 
-    peer: family (0: MAC) -> the field with the other side's address.
+    `peer` maps an IP version to the field that holds the peer's address. The key 0 stands for MAC addresses.
     """
 
     acl: Table
@@ -66,9 +81,10 @@ class Side(NamedTuple):
 
 
 class _Terms(NamedTuple):
-    """Addresses or ports of a rule with the same field and mask: their flows are made at once.
+    """The addresses or ports of a rule that share a field and a mask, and are encoded in one batch.
 
-    match: has the field with the value 0. field: None where the rule names none, and so has one flow.
+    `match` contains the field with the placeholder value 0. `field` is None if the rule accepts any address
+    or any port, which needs only one flow.
     """
 
     match: Match
@@ -77,8 +93,12 @@ class _Terms(NamedTuple):
 
 
 def flows_of_rule(side: Side, rule: AclRule, number: int) -> Iterator[Entry]:
-    """The flows of a rule: a conjunctive match for several peers and several ports, else one per pair."""
-    write = _Writer(side, rule, number)
+    """Yield the flows of an ACL rule.
+
+    A rule with several peers and several ports uses a conjunctive match. Any other rule has one flow for each
+    pair of a peer and a port.
+    """
+    writer = _Writer(side, rule, number)
     for family in rule.families_apart:
         base = _base(rule, family)
         peers = _peers(rule, family, side.peer)
@@ -86,12 +106,14 @@ def flows_of_rule(side: Side, rule: AclRule, number: int) -> Iterator[Entry]:
         if _count(peers) > 1 and _count(ports) > 1:
             for position, clauses in enumerate((peers, ports), 1):
                 for terms in clauses:
-                    yield from write.clause(base, terms, position)
+                    yield from writer.clause(base, terms, position)
             continue
-        for few, many in product(ports, peers) if _count(peers) > 1 else product(peers, ports):
-            yield from write.verdict({**base, **_first(few)}, many)
-    if write.conjunctive:
-        yield from write.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
+        for single_term, varying_terms in (
+            product(ports, peers) if _count(peers) > 1 else product(peers, ports)
+        ):
+            yield from writer.verdict({**base, **_first(single_term)}, varying_terms)
+    if writer.conjunctive:
+        yield from writer.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
 
 
 def _count(some: Iterable[_Terms]) -> int:
@@ -99,7 +121,7 @@ def _count(some: Iterable[_Terms]) -> int:
 
 
 def _first(terms: _Terms) -> Match:
-    """The match of terms that have one value."""
+    """Return the match for the first address or port in `terms`."""
     if terms.field is None:
         return terms.match
     _, mask = cast("tuple[int, int]", terms.match[terms.field])
@@ -107,7 +129,7 @@ def _first(terms: _Terms) -> Match:
 
 
 class _Writer:
-    """Builds the flows of one rule. Flows that differ in an address or a port alone share a template."""
+    """Builds the flows of one rule. Flows that differ only in an address or a port share a template."""
 
     def __init__(self, side: Side, rule: AclRule, number: int) -> None:
         self._side = side
@@ -118,7 +140,10 @@ class _Writer:
         self.conjunctive = False
 
     def verdict(self, base: Match, terms: _Terms) -> Iterator[Entry]:
-        """One flow for each term; three where only packets that open a connection are logged."""
+        """Yield a flow that applies the rule's verdict for each address or port in `terms`.
+
+        If the rule logs only the packet that opens a connection, each address or port needs three flows.
+        """
         match = {**base, **terms.match}
         if self._rule.logs_opening:
             value, mask = f.CT_VALID if f.CT_STATE in match else (0, 0)
@@ -151,12 +176,12 @@ class _Writer:
     def _flows(
         self, match: Match, terms: _Terms, actions: list[Action], goto: Table | None, **values: int
     ) -> Iterable[Entry]:
-        """values: of the variables of the actions."""
+        """Return a flow for each address or port in `terms`. `values` fills the variables of the actions."""
         shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
-        for target, wanted in match.items():
-            if target in VALUES and isinstance(wanted, tuple) and isinstance(wanted[0], int):
-                shape[target] = Var(target.name), wanted[1]
-                values[target.name] = wanted[0]
+        for target, match_value in match.items():
+            if target in VALUES and isinstance(match_value, tuple) and isinstance(match_value[0], int):
+                shape[target] = Var(target.name), match_value[1]
+                values[target.name] = match_value[0]
         template = _shape(self._side.acl, tuple(shape.items()), tuple(actions), goto)
         values |= {"set": self._number, "priority": self._priority}
         if "rule" in template.vars:
@@ -173,7 +198,7 @@ def _shape(
     actions: tuple[Action, ...],
     goto: Table | None,
 ) -> Template:
-    """The template of all rules that differ in their set, priority and values alone."""
+    """Return the template shared by rules that differ only in ACL set, priority, addresses and ports."""
     return Template(table, Var("priority"), dict(match), actions, goto)
 
 
@@ -201,20 +226,23 @@ def _icmp_type(rule: AclRule) -> dict[Field | Bits, MatchValue]:
 def _peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]:
     if rule.peers is None:
         return [_Terms({})]
-    alike = defaultdict[tuple[int, int], list[int]](list)
+    addresses_by_mask = defaultdict[tuple[int, int], list[int]](list)
     for term in rule.peers:
         if term.family in (0, family):
-            alike[term.family, term.mask].append(term.value)
-    return [_Terms({fields[of]: (0, mask)}, fields[of], values) for (of, mask), values in alike.items()]
+            addresses_by_mask[term.family, term.mask].append(term.value)
+    return [
+        _Terms({fields[version]: (0, mask)}, fields[version], values)
+        for (version, mask), values in addresses_by_mask.items()
+    ]
 
 
 def _ports(rule: AclRule) -> list[_Terms]:
     if rule.ports is None or rule.protocol is None:
         return [_Terms({})]
-    alike = defaultdict[int, list[int]](list)
+    ports_by_mask = defaultdict[int, list[int]](list)
     for value, mask in rule.ports:
-        alike[mask].append(value)
+        ports_by_mask[mask].append(value)
     base, field = (
         (_of_connection(rule.protocol), f.CT_TP_DST) if rule.stateful else ({}, PORTS[rule.protocol])
     )
-    return [_Terms({**base, field: (0, mask)}, field, values) for mask, values in alike.items()]
+    return [_Terms({**base, field: (0, mask)}, field, values) for mask, values in ports_by_mask.items()]

@@ -38,7 +38,7 @@ from vswitchctl.pipeline.tables import (
 
 
 def to_sender(packet: PacketIn) -> Iterator[PacketOut]:
-    """Reject a packet on its ingress bridge: the answer leaves by the port it came from."""
+    """Reply to a packet that an outbound rule rejected. The reply leaves through the ingress port."""
     reply = reject(packet.data)
     if reply is not None:
         registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.in_port}
@@ -46,7 +46,7 @@ def to_sender(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
-    """Reject a packet before its receiver: the answer takes the path of the receiver's own packets."""
+    """Reply to a packet that an inbound rule rejected, as if the receiver had sent the reply."""
     reply = reject(packet.data)
     if reply is not None:
         registers = {NETWORK: packet.register(NETWORK)}
@@ -54,7 +54,7 @@ def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def _serviced(owner: Owner) -> Iterator[Flow]:
-    """Exempt what endpoints exchange with their network's DHCP and DNS service."""
+    """Yield the flows that exempt the traffic of a network's DHCP and DNS service from ACLs."""
     for table in (CT_FROM, CT_TO):
         yield flow(table, UNFILTERED + 1, {MESH: SERVICE}, goto=NEXT, cookie=cookie(owner))
 
@@ -80,7 +80,7 @@ def _around(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) ->
 
 @dataclass(frozen=True)
 class Conntrack:
-    """App: conntrack around the rules of ACLs. A port without ACLs costs no flow."""
+    """The app that tracks connections for the ACL rules. It adds no flows for a port without ACLs."""
 
     name: str = "conntrack"
     tables: tuple[Table, ...] = (CT_FROM, ACL_SET_FROM, COMMIT_FROM, CT_TO, ACL_SET_TO, COMMIT_TO)
@@ -96,11 +96,11 @@ class Conntrack:
     )
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Every flow of one bridge that sends packets through conntrack or commits connections."""
+        """Yield the flows of one bridge that send packets through conntrack or commit connections."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One for each port with ACLs, and one that they share."""
+        """Yield the groups of flows that all ports share, and a group for each port with ACLs."""
         with_acls = [port for port in switch.ports if port.acl is not None]
         if switch.networks:
             coverages = {port.acl.coverage for port in with_acls if port.acl is not None}

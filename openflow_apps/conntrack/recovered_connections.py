@@ -1,19 +1,23 @@
-"""Recover TCP connections that conntrack lost with a restart of ovs-vswitchd, where the server sends first.
+"""Recover a TCP connection that conntrack has lost, if the server sends the next segment.
 
-The userspace datapath loses all of them when ovs-vswitchd ends. The client's next segment opens the
-connection anew. One from the server looks as if the server opened it, which rules may deny. Only the client
-knows whether there is a connection: TCP acknowledges a segment that is older than what it has, and resets one
-of no connection (RFC 9293 section 3.10.7). So nothing passes but that answer, and only where the rules allow
-it:
+The userspace datapath loses all connections when ovs-vswitchd restarts. A segment from the client creates the
+connection again. A segment from the server looks like a connection in the opposite direction, which the ACL
+rules may deny.
 
-    segment denied  -> `begin`: an empty segment of the client goes through conntrack. Only if conntrack still
-                       knows no connection, it is committed, marked as ended, and the segment is matched
-                       against the rules for that direction
-    allowed there   -> `ask`: an old and empty copy of the segment goes to the client
-    it acknowledges -> the connection goes on, as opened by the client; TCP repeats the segment
-    it resets       -> dropped, unless the rule rejects: a port scan learns no more than before
-    no answer       -> the next segment is denied, too, and begins again: the client may be a VM in its
-                       switch-over
+Only the client knows whether the connection exists, so the daemon probes the client with an old segment. TCP
+acknowledges an old segment of an existing connection, and otherwise sends a reset (RFC 9293 section 3.10.7).
+No data passes until the client has confirmed a connection that the rules allow.
+
+- After the server's segment is denied, `begin` sends an empty segment through conntrack on behalf of the
+  client. If the connection is still unknown, the switch commits it and marks it as ended. The rules for the
+  client's direction then check the empty segment.
+- If the rules allow that segment, `ask` sends the probe to the client.
+- If the client acknowledges the probe, the connection continues with the client as its initiator. The server
+  retransmits the denied segment.
+- If the client sends a reset, the switch drops the reset unless the rule's action is `reject`. A port scan
+  therefore gains no information.
+- If the client does not reply, the server's next segment is also denied and starts the recovery again. The
+  client may be a VM that is paused for a live migration.
 """
 
 from __future__ import annotations
@@ -44,31 +48,36 @@ from vswitchctl.pipeline.tables import (
 )
 
 UNTOLD, JUDGED, FORGOTTEN = 132, 131, 130
-"""Priorities of table commit, above those of other denied packets."""
+"""The priorities of the recovery flows in the commit tables. They override the flows for denied packets."""
 
 RESET, GOES_ON = 83, 82
-"""And above those of other allowed packets."""
+"""The priorities in the commit tables for a client's reset or acknowledgement during a recovery.
+
+These flows override the flows for other allowed packets.
+"""
 
 LOST, KNOWN_BY_NOW = 111, 110
-"""Of table acl_set: above those of ports."""
+"""The priorities of the recovery flows in the acl_set tables. They override the flows of the ports."""
 
 MARKS = Bits(f.CT_MARK, 0, 7, "ct_mark")
-"""The bits of a connection's mark that our flows use."""
+"""The bits of ct_mark that the ACL and conntrack flows use."""
 
 WAITS = ENDED | ASKED
-"""The mark of a connection that the client has yet to confirm."""
+"""The ct_mark value of a lost connection that the client has not confirmed yet."""
 
 OLDER = 1 << 28
-"""How many bytes the probe to the client lies behind the segment, twice at most: beyond any window (RFC 7323
-section 2.3 has 1 GiB at most, and hosts some MiB), and less than half of the sequence space, where old
-numbers become new."""
+"""The number of bytes by which a probe's sequence number lies behind the denied TCP segment.
+
+The offset is applied at most twice. It exceeds the TCP windows of real hosts, which are a few MiB (RFC 7323
+section 2.3 allows up to 1 GiB). It stays below half of the sequence space, beyond which old numbers look new.
+"""
 
 _FIN_SYN_RST_ACK, _SYN, _RST, _ACK = 0x17, 2, 4, 16
-"""RFC 9293 section 3.1."""
+"""The flag bits of the TCP header (RFC 9293 section 3.1)."""
 
 
 class Stage(NamedTuple):
-    """The tables of one direction. inbound: towards an interface."""
+    """The ACL tables of one direction. `inbound` is true for packets that an interface receives."""
 
     set: Table
     acl: Table
@@ -77,41 +86,44 @@ class Stage(NamedTuple):
     inbound: bool
 
     def templates(self) -> Iterator[Template]:
-        """Flows that a bridge with rules needs once in tables acl_set and commit."""
+        """Yield the recovery templates for the acl_set and commit tables of a bridge with ACL rules."""
         yield from self._committing()
         yield Template(self.commit, UNTOLD, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
         yield Template(self.commit, JUDGED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
-        settled = [load(Bits(f.CT_MARK, bit.bit_length() - 1, 1, "ct_mark"), 0) for bit in (ENDED, ASKED)]
-        go_on = [ct(ZONE, commit=True, execute=settled), *(() if self.inbound else (remembering(),))]
+        clear_marks = [load(Bits(f.CT_MARK, bit.bit_length() - 1, 1, "ct_mark"), 0) for bit in (ENDED, ASKED)]
+        resume = [ct(ZONE, commit=True, execute=clear_marks), *(() if self.inbound else (remembering(),))]
         for ip in IPS:
             tcp: Match = {f.ETH_TYPE: ip, f.IP_PROTO: f.PROTO_TCP}
             denied: Match = {**tcp, DENIED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
             if self.inbound:
                 denied = {**denied, FLOODED: 0}
-            middle = (_ACK, _SYN | _RST | _ACK)
+            ack_only = (_ACK, _SYN | _RST | _ACK)
             for field, bits in ((f.CT_STATE, NEW), (f.CT_MARK, WAITS)):
-                match: Match = {**denied, field: (bits, bits), f.TCP_FLAGS: middle}
+                match: Match = {**denied, field: (bits, bits), f.TCP_FLAGS: ack_only}
                 yield Template(self.commit, FORGOTTEN, match, tenant_punt(Opcode.FORGOTTEN, self.commit))
             reset: Match = {**tcp, f.TCP_FLAGS: (_RST, _RST), f.CT_MARK: (WAITS, WAITS | TOLD)}
             yield Template(self.commit, RESET, reset)
-            yield Template(self.commit, GOES_ON, {**tcp, f.CT_MARK: (WAITS, WAITS)}, go_on, self.next)
+            yield Template(self.commit, GOES_ON, {**tcp, f.CT_MARK: (WAITS, WAITS)}, resume, self.next)
 
     def _committing(self) -> Iterator[Template]:
-        """Commit the connection of `begin`, unless it was transferred or opened anew meanwhile."""
+        """Yield the templates that commit a lost connection when the daemon starts its recovery.
+
+        The recovery stops if the connection was transferred or opened again in the meantime.
+        """
         mark = WAITS | KNOWN | (0 if self.inbound else FROM_PORT)
         rejected = move(REJECTED, Bits(f.CT_MARK, TOLD.bit_length() - 1, 1, "ct_mark"))
-        waits = ct(ZONE, commit=True, execute=[load(MARKS, mark), rejected])
+        commit_unconfirmed = ct(ZONE, commit=True, execute=[load(MARKS, mark), rejected])
         unknown: Match = {ASKING: 1, f.CT_MARK: (0, ASKED)}
-        again = ct(ZONE, table=self.set)
+        recirculate = ct(ZONE, table=self.set)
         for ip in IPS:
             lost: Match = {**unknown, f.ETH_TYPE: ip, f.CT_STATE: (NEW, NEW)}
-            yield Template(self.set, LOST, lost, [waits, again])
+            yield Template(self.set, LOST, lost, [commit_unconfirmed, recirculate])
         yield Template(self.set, KNOWN_BY_NOW, unknown)
 
     def unanswered(self) -> Iterator[Template]:
-        """Flow in table acl: segments of a connection that its client has yet to confirm are denied."""
-        waits: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (WAITS, WAITS)}
-        yield Template(self.acl, ENDED_REPLY + 1, waits, [load(DENIED, 1)], self.commit)
+        """Yield the template that denies the server's segments until the client confirms the connection."""
+        unconfirmed_reply: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (WAITS, WAITS)}
+        yield Template(self.acl, ENDED_REPLY + 1, unconfirmed_reply, [load(DENIED, 1)], self.commit)
 
 
 FROM = Stage(ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY, inbound=False)
@@ -119,11 +131,15 @@ TO = Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, inbound=True)
 
 
 def begin(packet: PacketIn) -> Iterator[PacketOut]:
-    """Send an empty segment of the client through conntrack and the rules, in the other direction."""
+    """Start to recover a lost TCP connection after the ACL rules denied a segment from the server.
+
+    The packet-out sends an empty segment through conntrack and the rules on behalf of the client.
+    """
     opening = answered(packet.data, OLDER)
     if opening is None:
         return
-    # Denied in commit_from, the client is the peer; in commit_to, the interface that the segment goes to.
+    # If an outbound rule denied the segment, the TCP client is the remote peer. If an inbound rule denied the
+    # segment, the TCP client is the local interface.
     from_peer = packet.table == COMMIT_FROM.id
     port = packet.in_port if from_peer else packet.register(OUT_PORT)
     registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)} | {ASKING: 1}
@@ -137,15 +153,18 @@ def begin(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def ask(packet: PacketIn) -> Iterator[PacketOut]:
-    """Probe the client where the rules allow its direction; where they deny it, too, reject the segment."""
+    """Send a probe to the TCP client if the ACL rules allow the client to open the connection.
+
+    If the rules deny both directions, send a reset to the server instead.
+    """
     segment = answered(packet.data)
     denied, to_peer = packet.register(DENIED), packet.table == COMMIT_TO.id
     port = packet.register(OUT_PORT) if to_peer else packet.in_port
-    sent = reject(segment) if denied and segment is not None else segment
-    if sent is None:
+    frame = reject(segment) if denied and segment is not None else segment
+    if frame is None:
         return
     network = {NETWORK: packet.register(NETWORK)}
     if to_peer != bool(denied):
-        yield continue_in(GATEWAY, sent, network, in_port=port)
+        yield continue_in(GATEWAY, frame, network, in_port=port)
     else:
-        yield continue_in(QOS_TO, sent, {**network, OUT_PORT: port})
+        yield continue_in(QOS_TO, frame, {**network, OUT_PORT: port})

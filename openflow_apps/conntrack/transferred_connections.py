@@ -1,13 +1,17 @@
-"""TCP connections transferred in a live migration, until the guest's own packets have renewed them.
+"""Keep transferred TCP connections open after a live migration, until real packets renew them.
 
-Open vSwitch's userspace conntrack learns a connection from packets alone (`drivers/conntrack/packets.py`),
-and its real sequence numbers are unknown. So it is committed in the wrong direction, and marked: these flows
-tell a packet's direction by the mark, not by ct_state, which is mostly invalid. The opener's first packet
-begins the connection anew ('force' does that with what looks like a reply), with the real sequence numbers,
-and is then matched against the rules. Replies pass meanwhile.
+The userspace conntrack of Open vSwitch can learn a connection only from packets
+(`drivers/conntrack/packets.py`), and the daemon does not know the real sequence numbers. The daemon therefore
+commits the connection in the reverse direction and marks it. These flows read a packet's direction from
+ct_mark, because ct_state is usually invalid.
 
-Conntrack keeps a connection seen from one side for 30 s only. So the daemon gets a copy of that packet, and
-passes an empty segment from either side through conntrack: then the connection is kept like any other.
+The first packet from the connection's initiator looks like a reply, so the flag 'force' creates the
+connection again with the real sequence numbers. The ACL rules then check that packet. Until this renewal,
+replies are allowed.
+
+Conntrack keeps a connection for only 30 s if it has seen packets from only one side. The daemon therefore
+receives a copy of the renewing packet, and sends an empty segment from each side through conntrack. The
+connection then has the normal timeout.
 """
 
 from __future__ import annotations
@@ -38,20 +42,26 @@ from vswitchctl.pipeline.tables import (
 )
 
 MARKS = Bits(f.CT_MARK, 0, 4, "ct_mark")
-"""The bits of the mark that a renewal sets or clears."""
+"""The bits of ct_mark that change when a transferred connection is committed again."""
 
 KNOWN, ENDS = 32995, 32994
-"""Priorities of table acl: below stateless rules, above connection state."""
+"""The priorities of transferred connections in the acl tables.
+
+They are below the stateless rules, and above the flows that match the connection state.
+"""
 
 CONFIRM = 70
-"""Priority of table commit: allowed packets of known connections."""
+"""The priority in the commit tables for allowed packets of a connection that was just renewed."""
 
 NOT_RELATED = (0, 4)
-"""ct_state -rel: an ICMP error has the mark of the connection that it is about, and would end it here."""
+"""The ct_state match -rel, which excludes ICMP errors.
+
+An ICMP error has the ct_mark of the connection that it refers to, and would otherwise end that connection.
+"""
 
 
 class Stage(NamedTuple):
-    """The tables of one direction. opener: the mark of connections that were opened in it."""
+    """The ACL tables of one direction. `opener` is the ct_mark of connections opened in that direction."""
 
     set: Table
     acl: Table
@@ -60,24 +70,29 @@ class Stage(NamedTuple):
     opener: int
 
     def renewing(self) -> Iterator[Template]:
-        """Flows in acl: the opener's packets renew the connection, replies pass, others are dropped."""
+        """Yield the templates that handle transferred connections in the acl table.
+
+        A packet from the initiator commits the connection again. Replies are allowed, and all other packets
+        are dropped.
+        """
         zone: Match = {ZONE: Var("zone"), f.CT_STATE: NOT_RELATED}
-        of = CARRIED | FROM_PORT
-        # A packet keeps its conntrack entry (set_cached_conn, lib/conntrack.c) until ct_clear, which takes
-        # effect only before another ct. So a copy begins the connection, and then the packet goes through
-        # conntrack.
-        begin = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
-        anew = [ct_clear(), clone(begin), ct(ZONE, table=self.set)]
+        mask = CARRIED | FROM_PORT
+        # A packet keeps its conntrack entry until ct_clear (set_cached_conn in lib/conntrack.c), and ct_clear
+        # takes effect only before another ct action. A clone of the packet therefore commits the connection,
+        # and the original packet then passes conntrack.
+        force_commit = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
+        renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
-            opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, of)}
-            yield Template(self.acl, KNOWN, opening, anew)
-        answer: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, of | ENDED)}
-        # What is invalid here would stay so in the next zone, of NAT or of the receiver.
-        yield Template(self.acl, KNOWN, answer, [ct_clear()] if self.next is GATEWAY else [], goto=self.next)
+            opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
+            yield Template(self.acl, KNOWN, opening, renew)
+        reply: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, mask | ENDED)}
+        # Clear the state of outbound replies. An invalid packet would otherwise stay invalid in the next
+        # conntrack zone, which belongs to a NAT router or to the receiver.
+        yield Template(self.acl, KNOWN, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next)
         yield Template(self.acl, ENDS, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
 
     def confirming(self) -> Iterator[Template]:
-        """Flows in commit: a copy of the packet that renewed a connection goes to the daemon."""
+        """Yield the template that sends the daemon a copy of the packet that renewed a connection."""
         match: Match = {ZONE: Var("zone"), f.CT_MARK: (RENEWED, RENEWED)}
         yield Template(self.commit, CONFIRM, match, tenant_punt(Opcode.RENEWED, self.commit), goto=self.next)
 
@@ -91,20 +106,23 @@ _CONFIRMING = [template for stage in STAGES for template in stage.confirming()]
 
 
 def renewing(port: PortAcl) -> Iterator[Flow]:
-    """Flows in table acl for a port with transferred connections in its zone."""
+    """Yield the flows in the acl tables for a port that has transferred connections."""
     return (template(cookie(port.owner), zone=port.zone) for template in _RENEWING)
 
 
 def confirming(port: PortAcl) -> Iterator[Flow]:
-    """Flows in table commit for such a port."""
+    """Yield the flows in the commit tables for a port that has transferred connections."""
     return (template(cookie(port.owner), zone=port.zone) for template in _CONFIRMING)
 
 
 def confirm(packet: PacketIn) -> Iterator[PacketOut]:
-    """Have conntrack see both sides acknowledge, and clear the mark. Nothing leaves the switch."""
+    """Send a TCP acknowledgement from each side through conntrack, so that the connection is established.
+
+    The second segment clears the RENEWED bit of ct_mark. Neither segment leaves the switch.
+    """
     segments = acknowledgements(packet.data)
     if segments is not None:
         zone = packet.register(ZONE)
-        settled = [load(Bits(f.CT_MARK, RENEWED.bit_length() - 1, 1, "ct_mark"), 0)]
+        clear_mark = [load(Bits(f.CT_MARK, RENEWED.bit_length() - 1, 1, "ct_mark"), 0)]
         yield PacketOut(segments[0], encoded(ct(zone)))
-        yield PacketOut(segments[1], encoded(ct(zone, commit=True, execute=settled)))
+        yield PacketOut(segments[1], encoded(ct(zone, commit=True, execute=clear_mark)))

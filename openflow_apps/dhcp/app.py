@@ -1,10 +1,10 @@
-"""Flows between endpoints and their network's DHCP and DNS service, which has a port on the same bridge.
+"""The flows between endpoints and their DHCP and DNS service, which has a port on the same bridge.
 
-These frames have SERVICE as their `mesh`, so they pass ACLs and never leave through a link. No other host
-therefore receives a client's request. The service has the same MAC address on every bridge, and each bridge
-reaches that address through one port.
+The register `mesh` marks this traffic with the value SERVICE. Marked frames bypass ACLs and never leave
+through a link, so no other host receives a client's request. The service has the same MAC address on every
+bridge, and each bridge reaches that address through one port.
 
-Because these frames pass ACLs, the service may send only from its own addresses. A packet that the service's
+Because its frames bypass ACLs, the service may send only from its own addresses. A packet that the service's
 namespace forwarded would have another source address, so the switch drops the packet.
 """
 
@@ -32,17 +32,20 @@ from vswitchctl.pipeline.tables import (
 )
 
 ASKED, PASSED_ON, HELD = 123, 122, 121
-"""Priorities of table arp_nd: requests to the service; ARP to its MAC, and packets to its MAC that are for
-the gateway; all other frames to its MAC, which are dropped."""
+"""The priorities of the DHCP service's flows in table arp_nd.
+
+`ASKED` is for requests to the service. `PASSED_ON` is for ARP packets and packets to be routed that are sent
+to the service's MAC address. `HELD` drops all other frames to that MAC address.
+"""
 
 NOT_FORWARDED = 110
-"""The priority in table output. It is above the flows that send a frame."""
+"""The priority in table output that keeps a service's frames off links. It overrides the output flows."""
 
 UNREACHABLE, OWN_SOURCE, OTHER_SOURCE = 101, 100, 95
-"""Priorities of source_address. They are above the flows that all checked ports share."""
+"""The priorities of the service's flows in table source_address, above the shared port security flows."""
 
 DNS = 53
-"""RFC 1035 section 4.2."""
+"""The UDP and TCP port of DNS servers (RFC 1035 section 4.2)."""
 
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _V4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
@@ -73,8 +76,9 @@ _FROM_SERVICE_PORT = (
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_V4, f.IP_PROTO: f.PROTO_ICMP, f.ICMP_TYPE: 3}),
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_ICMPV6, f.ICMPV6_TYPE: 1}),
 )
-# The service receives a request whichever server it names. A DHCPv4 request becomes a broadcast, because
-# Linux drops a unicast that is for a former address of the service or that comes from 0.0.0.0.
+# The service receives every DHCP request, whatever its destination address is. A DHCPv4 request becomes a
+# broadcast, because Linux drops a unicast that is for a former address of the service or that comes from
+# 0.0.0.0.
 _CLIENTS = {
     4: [_asked({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))],
     6: [
@@ -82,7 +86,8 @@ _CLIENTS = {
         _asked({**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_RS}),
     ],
 }
-# The gateway's address: all but these is the gateway's own.
+# DNS queries to the gateway's address go to the DNS service. The gateway handles all other traffic to that
+# address.
 _AT_GATEWAY = {
     version: [
         _asked({**ip, field: Var("address"), **protocol, port: DNS})
@@ -98,7 +103,8 @@ _OWN = {
     ],
     6: [_asked({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
 }
-# The router of its advertisements is the service's link-local address, so its MAC gets what is to be routed.
+# The service's router advertisements name its link-local address as the router. Clients therefore send
+# packets for other networks to the service's MAC address, and this flow redirects the packets to the gateway.
 _ROUTED = Template(
     ARP_ND,
     PASSED_ON,
@@ -106,11 +112,12 @@ _ROUTED = Template(
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
-# The service asks for a client's MAC from the gateway's address, and the client answers to the MAC that it
-# knows of that: the service's, or the gateway's, which asks for no link-local address itself.
+# The service sends neighbour solicitations from the gateway's IP address. A client may therefore reply to the
+# MAC address of either the service or the gateway. The gateway never resolves link-local addresses, so a
+# reply about such an address is always for the service.
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
-"""fe80::/10, RFC 4291 section 2.4."""
+"""The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""
 _ADVERTISED = _asked({**_ADVERTISEMENT, f.ETH_DST: Var("mac")})
 _ADVERTISED_TO_GATEWAY = _asked(
     {**_ADVERTISEMENT, f.ETH_DST: Var("gateway"), f.IPV6_DST: Var("address"), f.ND_TARGET: _LINK_LOCAL}
@@ -133,32 +140,32 @@ def service_sources(service: SwitchService) -> Iterator[Flow]:
 
 
 def to_service(service: SwitchService) -> Iterator[Flow]:
-    """What its endpoints send to the service: flows of arp_nd."""
-    mark, here = cookie(service.owner), {"network": service.tag, "mac": service.mac}
+    """Yield the flows in table arp_nd that direct requests from endpoints to the DHCP and DNS service."""
+    mark, variables = cookie(service.owner), {"network": service.tag, "mac": service.mac}
     for version in sorted({address.version for address in service.addresses}):
         for client in _CLIENTS[version]:
-            yield client(mark, **here)
+            yield client(mark, **variables)
     for address in service.addresses:
         for template in (_AT_GATEWAY if address.routed else _OWN)[address.version]:
-            yield template(mark, **here, address=address.address)
+            yield template(mark, **variables, address=address.address)
     yield from _link_local(service, mark)
-    yield _ARP_REPLY(mark, **here)
-    yield _HELD(mark, **here)
+    yield _ARP_REPLY(mark, **variables)
+    yield _HELD(mark, **variables)
 
 
 def _link_local(service: SwitchService, mark: int) -> Iterator[Flow]:
     if any(address.version == 6 for address in service.addresses):
         for template in _OWN[6]:
             yield template(mark, network=service.tag, mac=service.mac, address=service.link_local)
-    solicited = [one.address for one in service.addresses if one.routed and one.version == 6]
+    solicited = [served.address for served in service.addresses if served.routed and served.version == 6]
     if solicited:
         yield _ADVERTISED(mark, network=service.tag, mac=service.mac)
     for address in solicited:
-        here = {"network": service.tag, "mac": service.mac, "gateway": service.gateway}
-        yield _ADVERTISED_TO_GATEWAY(mark, **here, address=address)
+        variables = {"network": service.tag, "mac": service.mac, "gateway": service.gateway}
+        yield _ADVERTISED_TO_GATEWAY(mark, **variables, address=address)
     for version in sorted({address.version for address in service.addresses if address.routed}):
-        kind = f.ETH_TYPE_IPV4 if version == 4 else f.ETH_TYPE_IPV6
-        yield _ROUTED(mark, network=service.tag, mac=service.mac, version=kind, gateway=service.gateway)
+        ethertype = f.ETH_TYPE_IPV4 if version == 4 else f.ETH_TYPE_IPV6
+        yield _ROUTED(mark, network=service.tag, mac=service.mac, version=ethertype, gateway=service.gateway)
 
 
 def _drop_at_link(owner: Owner, port: int) -> Iterator[Flow]:
@@ -168,7 +175,9 @@ def _drop_at_link(owner: Owner, port: int) -> Iterator[Flow]:
 
 def _leaves_bridge(port: SwitchPort) -> bool:
     """Check whether the port leads to another Open vSwitch bridge or to a physical network."""
-    return port.outside or any(part.vid is not None or part.vni is not None for part in port.memberships)
+    return port.outside or any(
+        membership.vid is not None or membership.vni is not None for membership in port.memberships
+    )
 
 
 @dataclass(frozen=True)
@@ -184,7 +193,7 @@ class Dhcp:
         return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
-        """Yield the parts of each service, and a part for each port that leaves the bridge."""
+        """Yield the groups of flows for each DHCP service, and for each port that leaves the bridge."""
         if not switch.services:
             return
         securities = (port.security for port in switch.ports if port.security is not None)

@@ -20,11 +20,15 @@ from vswitchctl.pipeline.registers import NETWORK, SCRATCH
 from vswitchctl.pipeline.tables import NEXT, PORT_SECURITY, SOURCE_ADDRESS
 
 ARP_FOR_SERVER, RENEWAL = 106, 80
-"""In port_security and source_address, these priorities are between the allowed and the refused sources."""
+"""The priorities of the lease renewal flows in tables port_security and source_address.
+
+They are below the flows that allow valid sources, and above the flows that drop spoofed sources.
+"""
 
 _BROADCAST = 0xFFFFFFFFFFFF
 
-# Every endpoint may send a DHCP request from 0.0.0.0, so the rewritten request gives it no new ability.
+# Rewrite the source of a renewal to 0.0.0.0. This is safe, because every endpoint may already send DHCP
+# requests from that address.
 _RENEWAL = Template(
     SOURCE_ADDRESS,
     RENEWAL,
@@ -69,7 +73,7 @@ _CONFIRM_SERVER = _arp_reply({f.ETH_DST: Var("mac")})
 
 
 def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
-    """Yield the flows for the network of one service."""
+    """Yield the flows that let clients with an outdated lease reach one DHCP service."""
     server_macs = {
         served.address: service.gateway if served.routed else service.mac
         for served in service.addresses

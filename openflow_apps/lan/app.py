@@ -27,7 +27,7 @@ class Lan:
         return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
-        """Yield one part for all gateways, and a part for each uplink that replies to VLAN probes."""
+        """Yield one group of flows for all gateways, and one for each uplink that replies to VLAN probes."""
         ports = [port for port in switch.ports for membership in port.memberships if membership.gateway]
         if ports:
             inputs = tuple(dict.fromkeys(ports)), switch.lan_gateways, switch.lan_watches

@@ -1,8 +1,9 @@
-"""Spanning tree BPDUs: the switch notes the ports that they come in by, and tells the daemon nothing.
+"""Record the ports that receive spanning tree BPDUs, without sending packets to the daemon.
 
-Table bpdus, which no frame comes to. An uplink's BPDUs go on as any frame of its network, so that physical
-switches see a loop through this host. Those of endpoints with port security are dropped: with BPDU guard, a
-physical switch would shut down the port of this host.
+The switch stores the ports in table bpdus, which processes no frames. BPDUs from an uplink are forwarded like
+other frames of its network, so that physical switches can detect a loop through this host. BPDUs from
+endpoints with port security are dropped, because a physical switch with BPDU guard would shut down this
+host's port.
 """
 
 from __future__ import annotations
@@ -16,17 +17,23 @@ from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS
 
 BRIDGE_GROUP: Final = 0x0180C2000000
-"""The destination of BPDUs: IEEE 802.1Q table 8-1."""
+"""The destination MAC address of BPDUs (IEEE 802.1Q table 8-1)."""
 
 BPDU_SECONDS: Final = 60
-"""Until a port without one counts as silent: thirty times the hello time of IEEE 802.1D."""
+"""The number of seconds for which a port stays recorded after its last BPDU.
+
+The value is thirty times the hello time of IEEE 802.1D.
+"""
 
 MOST: Final = 256
-"""Maximum number of noted ports of a bridge."""
+"""The maximum number of ports for which a bridge records BPDUs."""
 
 
 def note_bpdu() -> Action:
-    """Note the ingress port. learned: the cookie of what is noted."""
+    """Return the action that records the ingress port of a BPDU.
+
+    The template variable `learned` is the cookie of the learned flow.
+    """
     return learn(
         BPDUS,
         priority=0,

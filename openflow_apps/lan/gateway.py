@@ -1,13 +1,18 @@
-"""Gateways on physical LANs: each host sends from a MAC of its own, and one of them answers for the address.
+"""The flows that connect a distributed gateway to a physical LAN.
 
-Tables lan_from and lan_to, between a physical LAN and the rest of the pipeline, where a gateway has one MAC.
-A physical switch learns on which port a MAC is, so it may see none from two hosts. Each host takes what comes
-for its own MAC: while another one takes over, packets go on to either. Only the host that answers announces
-itself. All ask for MACs without the gateway's address: neighbours would send to the host that asks, and so
-would endpoints of other hosts, which have a gateway of their own.
+Inside the pipeline, a gateway has the same MAC address on all hosts. A physical switch must not see one MAC
+address from two hosts, so each host uses its own gateway MAC address on the LAN. Tables lan_from and lan_to
+translate between the two addresses.
 
-Heartbeats are CCMs of IEEE 802.1ag, which Open vSwitch makes and hears at a patch port (`cfm_mpid` in
-ovs-vswitchd.conf.db(5)).
+Every host accepts frames for its own MAC address, so traffic continues during a failover. Only the active
+gateway host announces the gateway's IP address and replies to broadcast requests for it.
+
+No host uses the gateway's IP address as the source of ARP requests or neighbour solicitations. Otherwise, the
+neighbours would send their traffic to the requesting host. So would the endpoints on other hosts, which
+should use their local gateway.
+
+The heartbeats between the hosts are continuity check messages (CCMs) of IEEE 802.1ag. Open vSwitch sends and
+receives the CCMs on a patch port (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
 """
 
 from __future__ import annotations
@@ -34,13 +39,21 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import CT_FROM, LAN_FROM, LAN_TO, OUTPUT, QOS_FROM, Table
 
 CCM = 0x012320000030
-"""Where Open vSwitch sends extended CCMs: eth_addr_ccm_x in lib/cfm.h."""
+"""The destination MAC address of extended CFM heartbeats (eth_addr_ccm_x in lib/cfm.h of Open vSwitch)."""
 
 HEARTBEAT, STRAY, ASKED, FOR_US, DEFAULT = 130, 120, 110, 100, 0
-"""Priorities of lan_from: heartbeats, those not heard here, ARP and ND, the gateway's MACs, the rest."""
+"""The flow priorities in table lan_from.
+
+From highest to lowest, the flows match monitored heartbeats, other heartbeats, ARP and neighbour discovery,
+frames to the gateway's MAC addresses, and all other frames.
+"""
 
 ANNOUNCED, ASKING, ANSWERING, SENT, PLAIN = 130, 120, 110, 100, 0
-"""Priorities of lan_to: announcements, requests, other ARP and ND, other frames of the gateway, the rest."""
+"""The flow priorities in table lan_to.
+
+The first three are for the gateway's ARP and ND messages: announcements, requests and replies. `SENT` is for
+the gateway's other frames, and `PLAIN` is for frames from other senders.
+"""
 
 _IN: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
 _OUT: Match = {NETWORK: Var("network"), OUT_PORT: Var("port")}
@@ -62,7 +75,8 @@ _FOR_US = {
     )
     for after in (CT_FROM, QOS_FROM)
 }
-# A physical switch that has forgotten where the gateway's common MAC is floods: one host alone may route it.
+# A physical switch floods frames for the gateway's shared MAC address after that address has aged out. Only
+# one host may route such a frame, so the standby hosts drop it.
 _FOR_ANOTHER = Template(LAN_FROM, FOR_US, {**_IN, f.ETH_DST: Var("gateway")})
 _ASKED = {
     4: Template(
@@ -82,7 +96,8 @@ _ASKED = {
         {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ND_TARGET: Var("address")},
     ),
 }
-# Endpoints here have a gateway of their own. The same for IPv4 is a request for its address.
+# Drop other hosts' IPv6 announcements of the gateway, because local endpoints use the local gateway. An IPv4
+# announcement is an ARP request for the gateway's address, so it needs no separate flow.
 _ANNOUNCED_BY_ANOTHER = Template(
     LAN_FROM,
     ASKED,
@@ -105,7 +120,11 @@ def _leave(tagged: bool, /) -> list[Action]:
 
 
 def _sent(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
-    """A frame of the gateway, with this host's MAC. Of a flood that goes on this is a copy."""
+    """Return the templates that send a gateway's frame with this host's source MAC address.
+
+    The key is true for tagged output. The flows change a clone, because a flood may still need the original
+    frame.
+    """
     return {
         tagged: Template(
             LAN_TO,
@@ -134,8 +153,8 @@ _FRAMES = _sent(SENT, {})
 _ARPS = _sent(ANSWERING, _ARP, _OWN_SHA)
 _ADVERTISEMENTS = _sent(ANSWERING, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
 _GRATUITOUS = _sent(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
-# Without the gateway's address: an ARP probe (RFC 5227 section 1.1), which all hosts answer; a neighbour
-# solicitation from a link-local address.
+# Requests must not come from the gateway's IP address. An ARP request becomes an ARP probe (RFC 5227 section
+# 1.1), to which all systems reply. A neighbour solicitation gets a link-local source address.
 _PROBES = _sent(ASKING, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _sent(
     ASKING, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
@@ -146,61 +165,66 @@ _UNANNOUNCED = {
 
 
 def link_local(mac: int) -> int:
-    """The link-local address that a MAC has by default: RFC 4291 section 2.5.6 and appendix A."""
+    """Derive the default IPv6 link-local address from a MAC address (RFC 4291 section 2.5.6, appendix A)."""
     return 0xFE80 << 112 | ((mac >> 24 << 40 | 0xFFFE << 24 | mac & 0xFFFFFF) ^ 1 << 57)
 
 
 def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
-    """The flows of one network's gateway at one uplink."""
+    """Yield the flows that connect the gateway of one network to one uplink."""
     mark = cookie(gateway.owner)
-    here = {"port": gateway.ofport, "network": gateway.tag}
-    yield _FOR_US[after](mark, **here, mac=gateway.mac, gateway=gateway.gateway)
+    uplink = {"port": gateway.ofport, "network": gateway.tag}
+    yield _FOR_US[after](mark, **uplink, mac=gateway.mac, gateway=gateway.gateway)
     tagged, macs = gateway.vid is not None, {"gateway": gateway.gateway, "mac": gateway.mac}
-    way = {**here, **macs, **({} if gateway.vid is None else {"vid": VID_PRESENT | gateway.vid})}
+    variables = {**uplink, **macs, **({} if gateway.vid is None else {"vid": VID_PRESENT | gateway.vid})}
     versions = {version for version, _ in gateway.addresses}
-    yield _FRAMES[tagged](mark, **way)
+    yield _FRAMES[tagged](mark, **variables)
     if 4 in versions:
-        yield _ARPS[tagged](mark, **way)
-        yield _PROBES[tagged](mark, **way)
+        yield _ARPS[tagged](mark, **variables)
+        yield _PROBES[tagged](mark, **variables)
     if 6 in versions:
-        yield _ADVERTISEMENTS[tagged](mark, **way)
-        yield _LOCAL_SOLICITATIONS[tagged](mark, **way, address=link_local(gateway.mac))
+        yield _ADVERTISEMENTS[tagged](mark, **variables)
+        yield _LOCAL_SOLICITATIONS[tagged](mark, **variables, address=link_local(gateway.mac))
     for version, address in gateway.addresses:
         if version == 6:
-            yield _ANNOUNCED_BY_ANOTHER(mark, **here, address=address)
-    common = *gateway.addresses, *((4, address) for address in gateway.pool)
-    own, others = (((4, address) for address in some) for some in (gateway.own, gateway.others))
-    for version, address in (*(common if gateway.answers else ()), *own):
+            yield _ANNOUNCED_BY_ANOTHER(mark, **uplink, address=address)
+    shared_ips = *gateway.addresses, *((4, address) for address in gateway.pool)
+    local_ips, remote_ips = (
+        ((4, address) for address in addresses) for addresses in (gateway.own, gateway.others)
+    )
+    for version, address in (*(shared_ips if gateway.answers else ()), *local_ips):
         if version == 4:
-            yield _GRATUITOUS[tagged](mark, **way, address=address)
+            yield _GRATUITOUS[tagged](mark, **variables, address=address)
     if not gateway.answers:
-        yield _FOR_ANOTHER(mark, **here, gateway=gateway.gateway)
+        yield _FOR_ANOTHER(mark, **uplink, gateway=gateway.gateway)
         if 6 in versions:
-            yield _UNANNOUNCED[6](mark, **here, gateway=gateway.gateway)
-    for version, address in (*(() if gateway.answers else common), *others):
-        yield _ASKED[version](mark, **here, address=address)
+            yield _UNANNOUNCED[6](mark, **uplink, gateway=gateway.gateway)
+    for version, address in (*(() if gateway.answers else shared_ips), *remote_ips):
+        yield _ASKED[version](mark, **uplink, address=address)
         if version == 4:
-            yield _UNANNOUNCED[4](mark, **here, gateway=gateway.gateway, address=address)
+            yield _UNANNOUNCED[4](mark, **uplink, gateway=gateway.gateway, address=address)
 
 
 def lan_flows(
     ports: Sequence[SwitchPort], gateways: Sequence[LanGateway], watches: Collection[LanWatch]
 ) -> Iterator[Flow]:
-    """The flows of both tables. ports: those that lead to a LAN with a gateway, and those of heartbeats."""
-    after = {port.ofport: _after(port) for port in ports}
-    watching = {watch.ofport for watch in watches}
+    """Yield the flows of tables lan_from and lan_to.
+
+    `ports` contains the uplinks to LANs that have a gateway, and the ports that send heartbeats.
+    """
+    next_tables = {port.ofport: _after(port) for port in ports}
+    heartbeat_ports = {watch.ofport for watch in watches}
     for port in ports:
-        if port.ofport not in watching:
-            yield _FROM[after[port.ofport]](cookie(port.owner), port=port.ofport)
+        if port.ofport not in heartbeat_ports:
+            yield _FROM[next_tables[port.ofport]](cookie(port.owner), port=port.ofport)
             yield _STRAY(cookie(port.owner), port=port.ofport)
-        for part in port.memberships:
-            if part.gateway:
-                vid = {} if part.vid is None else {"vid": VID_PRESENT | part.vid}
-                yield _PLAIN[part.vid is not None](
-                    cookie(port.owner), network=part.tag, port=port.ofport, **vid
+        for membership in port.memberships:
+            if membership.gateway:
+                vid = {} if membership.vid is None else {"vid": VID_PRESENT | membership.vid}
+                yield _PLAIN[membership.vid is not None](
+                    cookie(port.owner), network=membership.tag, port=port.ofport, **vid
                 )
     for gateway in gateways:
-        yield from gateway_flows(gateway, after[gateway.ofport])
+        yield from gateway_flows(gateway, next_tables[gateway.ofport])
     for watch in watches:
         mark = cookie(watch.owner)
         yield _HEARD(mark, port=watch.uplink, network=watch.tag, watch=watch.ofport)

@@ -1,4 +1,7 @@
-"""A frame that finds loops outside: sent out by an uplink, it must not come back."""
+"""The probe frame that detects a loop in a physical network.
+
+The daemon sends the probe through an uplink. If the probe returns, the network has a loop.
+"""
 
 from __future__ import annotations
 
@@ -8,17 +11,20 @@ from typing import Final
 from vswitchctl import frames
 
 LOOPBACK: Final = 0x9000
-"""Ethertype of the Configuration Testing Protocol, which network cards and switches use for such tests."""
+"""The Ethertype of the Configuration Testing Protocol, which NICs and switches use for loop tests."""
 
 _REPLY: Final = 1
-"""Its function that no station answers or forwards, little-endian as all of that protocol."""
+"""The function code "reply" of the Configuration Testing Protocol, whose fields are little-endian.
+
+No station replies to such a message or forwards it.
+"""
 
 
 def loop_probe(mac: int, to: int) -> bytes:
-    """A frame from this MAC, of the least length without its check sequence.
+    """Return a loop probe from `mac`, padded to the minimum Ethernet frame size without the checksum.
 
-    to: a MAC that nothing has, so switches flood the frame as they do a broadcast. The storm limits of
-    broadcasts, which a loop uses up, do not hold it back.
+    `to` must be an unused MAC address, so that switches flood the probe. Unlike a broadcast, the probe is not
+    dropped when a loop has exhausted the broadcast limit of storm control.
     """
     payload = pack("<HHH", 0, _REPLY, 0) + b"vswitchctl: a loop, if it comes back"
     frame = frames.ethernet_frame(mac.to_bytes(6), to.to_bytes(6), LOOPBACK, payload)

@@ -24,7 +24,10 @@ from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import CLASSIFY, OUTPUT
 
 PROBER, RESPONDER = 0x0E76 << 32, 0x0E77 << 32
-"""The prefixes of the two locally administered MAC addresses of an uplink. The station number follows."""
+"""The prefixes of the locally administered MAC addresses that send and reply to VLAN probes.
+
+The remaining 32 bits of each address identify the uplink.
+"""
 
 _PREFIX, _BOTH_PREFIXES = 0xFFFF << 32, 0xFFFE << 32
 
@@ -39,7 +42,8 @@ _PAYLOAD: Final = b"\0\0\1\0\0\0vswitchctl: VLAN probe"
 _ARRIVING: Match = {IN_PORT: Var("port"), ETH_TYPE: LOOPBACK}
 _ANY_PROBE: Match = {ETH_TYPE: LOOPBACK, ETH_DST: (PROBER, _BOTH_PREFIXES)}
 
-# The source must be a prober, or a forged request could make two responders reply to each other forever.
+# Reply only to MAC addresses with the prefix `PROBER`. Otherwise, a forged request could make two uplinks
+# reply to each other forever.
 _REQUEST = Template(
     CLASSIFY,
     OWN,
@@ -52,7 +56,7 @@ _FORGED = Template(OUTPUT, FORGED, {OUT_PORT: Var("port"), **_ANY_PROBE})
 
 
 def probe_flows(mark: int, port: int, responder: VlanResponder) -> Iterator[Flow]:
-    """Return the flows of one uplink. `mark` is their cookie."""
+    """Yield the flows that handle VLAN probes on one uplink. `mark` is the cookie of the flows."""
     for vid in responder.vids:
         match_vid = 0 if vid is None else VID_PRESENT | vid
         yield _REQUEST(mark, port=port, vid=match_vid, mac=RESPONDER | responder.station)
@@ -62,7 +66,7 @@ def probe_flows(mark: int, port: int, responder: VlanResponder) -> Iterator[Flow
 
 
 def request(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
-    """Return a request that leaves through `port`. The reply has the same token."""
+    """Return a VLAN probe that leaves through `port`. The reply will contain the same `token`."""
     source, destination = (PROBER | station).to_bytes(6), (RESPONDER | peer_station).to_bytes(6)
     frame = frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD + token, vid)
     return PacketOut(frame.ljust(64, b"\0"), encoded(output(port)))

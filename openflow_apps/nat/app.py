@@ -1,17 +1,19 @@
-"""Address translation (NAT) between routers and an outer network, by Open vSwitch's conntrack.
+"""The NAT app, which uses conntrack to translate addresses between routers and an outside network.
 
-Tables nat_out, nat_out_done, nat_in and nat_in_done, where packets enter or leave the outer network. A router
-has a conntrack zone of its own, for tenants with the same addresses open the same connections. In a known
-connection conntrack goes on with its first translation, whatever a flow says, in ICMP errors about it, too.
+Packets to the outside network pass tables nat_out and nat_out_done. Packets from that network pass nat_in and
+nat_in_done. Each router has its own conntrack zone, because tenants with overlapping addresses can open
+identical connections. Conntrack keeps the first translation of a connection even if the flows change, and
+also applies it to related ICMP errors.
 
 `ftp_helpers.py` adds FTP and TFTP, and `fragments.py` adds fragments for port forwards.
 
-Packets of a router to a next hop outside come with a MAC that stands for both, so a bridge in between needs
-to know nothing. What leads from one outer address to another is translated twice, as by two routers.
+A packet for an outside next hop has a destination MAC address that identifies both the router and the next
+hop. Intermediate bridges therefore need no NAT flows. Traffic between two NAT addresses is translated twice,
+as if it passed two routers.
 
-Where several hosts are on the physical LAN of the outer network, one of them translates by pools and port
-forwards: the one that answers for the network's gateway there. The others send it what is not translated yet,
-to MACs that it alone has on the LAN. Floating addresses are translated at the host of their interface.
+If several hosts share the physical LAN of the outside network, only the active gateway host applies source
+NAT pools and port forwards. The standby hosts send untranslated packets to MAC addresses that only the active
+host has on the LAN. A floating IP is translated on the host of its interface.
 """
 
 from __future__ import annotations
@@ -68,24 +70,33 @@ from vswitchctl.pipeline.tables import (
 )
 
 UNTRANSLATED, REPLIES, TO_OUTER, SINGLE, ANY, DEFAULT = 110, 110, 100, 100, 50, 0
-"""Priorities: packets that nothing translates, replies by port forwards, packets to an outer address, those
-of one address or port, the rest."""
+"""The flow priorities in the NAT tables.
+
+In this order, they are for untranslated packets, replies from the targets of port forwards, packets to a NAT
+address, rules for a single address or port, a router's other packets, and the default flow.
+"""
 
 INSIDE_SOURCE = 110
-"""Priority in nat_in of packets with an inside source address, above all translations."""
+"""The priority in table nat_in that drops outside packets with an inside source address before any NAT."""
 
 NOT_ROUTED = 110
-"""Priority in l2_lookup of packets to a router's next hop that no router sent."""
+"""The priority in table l2_lookup that drops packets for a NAT next hop if they arrive from outside."""
 
 NOT_OPENING = (0, 2)
-"""TCP flags without SYN."""
+"""The tcp_flags value and mask that match segments without the SYN flag."""
 
 OUTER, GATEWAYS = 132, 395
-"""Priorities in route of packets to an outer address: below its checks. If the gateway has it, too: above the
-drop of what no gateway serves."""
+"""The priorities in table route for packets to a router's outside address.
+
+`OUTER` is below the table's validity checks. `GATEWAYS` applies if the address also belongs to the gateway,
+and overrides the flow that drops packets to the gateway.
+"""
 
 NO_TRANSLATION = (0, 0xC0)
-"""ct_state -snat-dnat, ovs-fields(7): in an answer, which of the two is set depends on the datapath."""
+"""The ct_state match -snat-dnat, which selects untranslated packets. See ovs-fields(7).
+
+The match checks both flags, because the datapaths set different flags for a reply.
+"""
 
 _ONE_ADDRESS = 0xFFFFFFFF
 _OF_ROUTER: Match = {ROUTER: Var("router"), **IPV4}
@@ -100,18 +111,20 @@ def _lookup(sender: Match, /) -> Template:
 
 _LOOKUP = _lookup({f.ETH_SRC: Var("gateway")})
 _LOOKUP_FROM_LAN = _lookup({})
-# Conntrack would take it for a packet of a machine inside, and lead what comes back in to that one.
+# Drop packets from outside that would enter source NAT. Conntrack would treat their source as an inside
+# endpoint, and would deliver the replies to that endpoint.
 _FROM_OUTSIDE = Template(
     L2_LOOKUP, NOT_ROUTED, {f.IN_PORT: Var("port"), NETWORK: Var("network"), f.ETH_DST: Var("mac")}
 )
 _OUT_KNOWN = Template(NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False))
 _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
-# New connections without a free port (+new-snat-dnat): invalid packets are not translated, either. Only the
-# datapath in userspace sends them on (conn_not_found in lib/conntrack.c of Open vSwitch). The kernel's drops
-# them before (ovs_ct_commit in net/openvswitch/conntrack.c of Linux).
+# Count the new connections for which source NAT has no free port. The match (+new-snat-dnat) requires +new,
+# because invalid packets are also untranslated. Only the userspace datapath passes such connections to this
+# flow (conn_not_found in lib/conntrack.c of Open vSwitch). The kernel datapath drops them earlier
+# (ovs_ct_commit in net/openvswitch/conntrack.c of Linux).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
 _OUT_ELSEWHERE = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
-# A packet of another host leaves by the uplink that it came by, and from the gateway, too.
+# Clear in_port, because a packet from another host must leave through the uplink on which it arrived.
 _FROM_NOWHERE = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _ONWARD = {
     after: Template(
@@ -129,16 +142,17 @@ _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 
 
 def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
-    """The flows of l2_lookup for a next hop outside: of packets that routers sent, and nothing else there.
+    """Yield the flows in table l2_lookup that send routed packets for a next hop to source NAT.
 
-    From a LAN of several hosts come those that other hosts have routed, by any of their MACs.
+    The flows normally accept only the gateway's source MAC address. If several hosts share the LAN, the flows
+    accept any source, because other hosts send routed packets from their own MAC addresses.
     """
-    mark, here = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
+    mark, variables = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
-        yield _LOOKUP_FROM_LAN(mark, **here, router=router.router)
+        yield _LOOKUP_FROM_LAN(mark, **variables, router=router.router)
         return
-    yield _LOOKUP(mark, **here, router=router.router, gateway=router.gateway)
-    yield _FROM_OUTSIDE(mark, **here)
+    yield _LOOKUP(mark, **variables, router=router.router, gateway=router.gateway)
+    yield _FROM_OUTSIDE(mark, **variables)
 
 
 def _helpers(router: SwitchNat) -> tuple[Helper, ...]:
@@ -149,7 +163,10 @@ def _helpers(router: SwitchNat) -> tuple[Helper, ...]:
 def _address_templates(
     direction: Direction, priority: int, mask: int, helpers: tuple[Helper, ...]
 ) -> tuple[Template, ...]:
-    """Return the templates of a rule that replaces the addresses `before`/`mask` with the address `after`."""
+    """Return the flow templates for a NAT rule that replaces an address.
+
+    The flows match the template variable `before` under `mask`, and translate to the variable `after`.
+    """
     address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
     addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
     match: Match = {**_OF_ROUTER, **(addresses if mask else {})}
@@ -168,10 +185,10 @@ def _fill(templates: Iterable[Template], mark: int, router: SwitchNat, **values:
 
 
 def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
-    """Select the pool's address by the last bits of the inside address (paired pooling, RFC 4787 REQ-2).
+    """Yield the source NAT flows, which select a pool address by the last bits of the inside address.
 
-    Conntrack cannot select the address, because the userspace datapath of Open vSwitch 3.1 ignores the flag
-    'persistent' (nat_range_hash in lib/conntrack.c).
+    RFC 4787 REQ-2 calls this behaviour paired pooling. Conntrack cannot select the address, because the
+    userspace datapath of Open vSwitch 3.1 ignores the flag 'persistent' (nat_range_hash in lib/conntrack.c).
     """
     templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, _helpers(router))
     mark = cookie(router.owner, SOURCE_RULE)
@@ -183,20 +200,22 @@ def _out(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner, SOURCE_RULE)
     number, zone = router.router, router.zone
     floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, _helpers(router))
-    for one in router.floating:
-        rule = cookie(router.owner, FLOATING_RULE + one.number)
-        if router.answers or not one.pooled:
-            yield from _fill(floating, rule, router, before=one.inner, after=one.address)
+    for floating_ip in router.floating:
+        rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
+        if router.answers or not floating_ip.pooled:
+            yield from _fill(floating, rule, router, before=floating_ip.inner, after=floating_ip.address)
     if router.answers:
         yield from _replies(router)
     if not router.answers:
-        yield _OUT_ELSEWHERE(cookie(router.owner), router=number)  # counted where it is translated
+        # The cookie names no NAT rule, because the active gateway host counts these packets.
+        yield _OUT_ELSEWHERE(cookie(router.owner), router=number)
     elif router.pool is None:
         yield _OUT_KNOWN(mark, router=number, zone=zone)
     else:
         yield from _source_nat(router, router.pool)
         yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=number)
-    mark = cookie(router.owner)  # no rule's: what one has translated is counted already
+    # The remaining flows belong to no NAT rule, so that translated packets are not counted twice.
+    mark = cookie(router.owner)
     yield _OUT_FAILED(mark, router=number)
     for address, length in router.prefixes:
         match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _prefix(address, length)}
@@ -207,8 +226,10 @@ def _out(router: SwitchNat) -> Iterator[Flow]:
         else:
             yield flow(NAT_OUT_DONE, TO_OUTER, match, [load(ROUTER, router.outer)], ROUTE, cookie=mark)
     for hop in router.hops:
-        after = NEXT_HOP if hop.asked else CT_TO
-        yield _ONWARD[after](mark, network=router.tag, mac=hop.mac, onward=hop.onward, gateway=router.gateway)
+        next_table = NEXT_HOP if hop.asked else CT_TO
+        yield _ONWARD[next_table](
+            mark, network=router.tag, mac=hop.mac, onward=hop.onward, gateway=router.gateway
+        )
 
 
 def _in(router: SwitchNat) -> Iterator[Flow]:
@@ -217,9 +238,10 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
         match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _prefix(address, length)}
         shared = length == 32 and address not in router.single
         priority, mac = GATEWAYS if shared else OUTER, _other_host(router, address, length)
-        if mac and router.hops:  # the sender still has the MAC of this host
-            leave = load(OUT_PORT, router.hops[0].ofport), _FROM_NOWHERE
-            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *leave]
+        # Another host translates this address, but the sender still uses this host's MAC address.
+        if mac and router.hops:
+            to_uplink = load(OUT_PORT, router.hops[0].ofport), _FROM_NOWHERE
+            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *to_uplink]
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
@@ -228,9 +250,9 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
         match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _prefix(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
     floating = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, _helpers(router))
-    for one in router.floating:
-        rule = cookie(router.owner, FLOATING_RULE + one.number)
-        yield from _fill(floating, rule, router, before=one.address, after=one.inner)
+    for floating_ip in router.floating:
+        rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
+        yield from _fill(floating, rule, router, before=floating_ip.address, after=floating_ip.inner)
     # Drop packets for a floating IP that has no VM, so that known connections cannot reach its former VM.
     for address, number in router.unassigned:
         match = {ROUTER: router.router, **IPV4, f.IPV4_DST: address}
@@ -242,10 +264,11 @@ def _in(router: SwitchNat) -> Iterator[Flow]:
 
 
 def _replies(router: SwitchNat) -> Iterator[Flow]:
-    """What interfaces behind port forwards send, in TCP connections that conntrack has lost.
+    """Yield the flows that translate replies from port forward targets after conntrack lost a connection.
 
-    It takes these up in their middle, as if the interface had opened them, and the peer knows one address and
-    port alone. Of several forwards to a port the first one is taken.
+    Conntrack picks up the TCP connection in mid-stream, as if the target had opened it. The flows restore the
+    outside address and port, because the client accepts no other source. If several port forwards have the
+    same target port, the first port forward applies.
     """
     seen = set[tuple[int, int, int, int]]()
     for forward in router.forwards:
@@ -271,11 +294,13 @@ def _replies(router: SwitchNat) -> Iterator[Flow]:
 
 
 def _other_host(router: SwitchNat, address: int, length: int = 32) -> int:
-    """The MAC on the LAN of the other host that translates these outer addresses; 0 where this one does."""
-    of = (
-        one.elsewhere for one in router.floating if one.address == address and length == 32 and not one.pooled
+    """Return the LAN MAC address of the host that translates an outside prefix, or 0 for this host."""
+    host_macs = (
+        floating_ip.elsewhere
+        for floating_ip in router.floating
+        if floating_ip.address == address and length == 32 and not floating_ip.pooled
     )
-    return next(of, 0 if router.answers else router.host)
+    return next(host_macs, 0 if router.answers else router.host)
 
 
 def _prefix(address: int, length: int) -> tuple[int, int]:
@@ -306,9 +331,12 @@ def _forward(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
 
 
 def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
-    """Answer ARP requests for the addresses of a router in its outer network; learn MACs from next hops'."""
+    """Yield the flows that reply to ARP requests and pings for a router's outside addresses.
+
+    The flows also learn a next hop's MAC address from its ARP requests.
+    """
     mark = cookie(router.owner, SOURCE_RULE)
-    floating = {one.address: one for one in router.floating}
+    floating = {floating_ip.address: floating_ip for floating_ip in router.floating}
     # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
     unassigned = dict(router.unassigned)
     for address in router.single:

@@ -12,9 +12,11 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import Table
 
 CLIENT_BITS = 4
-"""The minimum number of bits of a client's port that select one of several targets. The lowest bit is not
-used, because Linux prefers even ports for outbound connections (__inet_hash_connect in
-net/ipv4/inet_hashtables.c)."""
+"""The minimum number of bits of a client's source port that select the target of a port forward.
+
+The lowest bit is not used, because Linux prefers even ports for outbound connections (__inet_hash_connect in
+net/ipv4/inet_hashtables.c).
+"""
 
 IPV4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
 PORT_FIELDS = {

@@ -27,13 +27,13 @@ from vswitchctl.pipeline.registers import ROUTER, ZONE, Bits
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_IN_DONE
 
 REASSEMBLE = 90
-"""The priority in nat_in, which is below floating IPs and above the lookup of known connections."""
+"""The priority of fragment reassembly in table nat_in, below floating IPs and above known connections."""
 
 HOLD, OTHER_PASS, FORWARD, KNOWN = 120, 110, 100, 50
-"""The priorities in nat_fragments."""
+"""The flow priorities in table nat_fragments."""
 
 ANY_FRAGMENT, LATER_FRAGMENT = (1, 1), (3, 3)
-"""Matches on ip_frag, see ovs-fields(7)."""
+"""The ip_frag values and masks for any fragment and for non-first fragments. See ovs-fields(7)."""
 
 _FIRST_PASS = Bits(f.PKT_MARK, 0, 1, "pkt_mark")
 _UDP: Match = {**IPV4, f.IP_PROTO: f.PROTO_UDP}
@@ -62,8 +62,9 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: (0, 1)}, cookie=uncounted)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
-    # The ports of a reply or a related packet belong to another packet, so they must not select a target.
-    original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}  # +trk-inv-rpl-rel
+    # For a reply or a related packet, conntrack reports the ports of the original connection. These ports
+    # must not select a port forward, so the flows match the ct_state +trk-inv-rpl-rel.
+    original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)
         for clients, translation, _ in client_shares(forward, f.CT_TP_SRC):

@@ -24,10 +24,17 @@ from vswitchctl.pipeline.registers import NAT_IN_REPEATED, NAT_OUT_REPEATED, ZON
 from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE, Table
 
 RELATED, OPENING_OFFSET = 190, 80
-"""Priorities in nat_in_done and nat_out_done, above the drops. The offset is added to a rule's priority."""
+"""The priorities of the helper flows in tables nat_in_done and nat_out_done.
+
+The helper flows override the flows that drop untranslated packets. `OPENING_OFFSET` is added to the priority
+of a NAT rule.
+"""
 
 NEW_UNTRANSLATED, RELATED_UNTRANSLATED = (0x01, 0xD1), (0x04, 0xD4)
-"""The ct_state matches +new-inv-snat-dnat and +rel-inv-snat-dnat, see ovs-fields(7)."""
+"""The ct_state matches for new and for related packets that are valid but not translated.
+
+In the notation of ovs-fields(7), the matches are +new-inv-snat-dnat and +rel-inv-snat-dnat.
+"""
 
 _HAS_HELPER = Bits(f.CT_MARK, HELPER_MARK_BIT, 1, "ct_mark")
 

@@ -51,13 +51,20 @@ MAX_NEIGHBOURS = 4096
 """The number of neighbours that always fit into table outer_learned, for each outer network of a bridge."""
 
 TO_NEXT_HOP, TO_DECLARED, TO_SUBNET = 80, 70, 60
-"""Priorities in table nat_out_done. They are below the routers' own addresses and above all other packets."""
+"""The priorities of direct delivery in table nat_out_done.
+
+They are below the flows for the routers' own addresses, and above the flows for all other packets.
+"""
 
 LEARNING, RELAYED = 130, 91
-"""Priorities in table gateway: above all other flows, and directly above the drop of frames to a gateway."""
+"""The priorities of the flows that learn from ARP and relay ARP replies in table gateway.
+
+`LEARNING` is the highest priority of the table. `RELAYED` is directly above the flow that drops frames to a
+gateway.
+"""
 
 KNOWN = 100
-"""The priority in table outer_known."""
+"""The priority of the flows in table outer_known."""
 
 _GATEWAY_ADDRESS, _NEIGHBOUR_ADDRESS = GATEWAY_WORDS[0], NEXT_HOP_WORDS[0]
 _CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
@@ -111,7 +118,10 @@ def _subnets(network: RoutedNetwork) -> Iterator[tuple[tuple[int, int], int]]:
 
 
 def _relay_flow(network: RoutedNetwork) -> Flow:
-    """Broadcast the ARP replies to the gateway, because the request came from a bridge that translates."""
+    """Return the flow that broadcasts ARP replies that are addressed to the gateway.
+
+    The broadcast reaches the bridge that performs NAT, which sent the request.
+    """
     match: Match = {
         NETWORK: network.tag,
         f.ETH_DST: network.mac,
@@ -160,16 +170,17 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
         to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), _CLEAR_IN_PORT]
-        # The next hop itself keeps the MAC address that its route declares or that its uplink has learned.
+        # For a packet to the next hop itself, use the MAC address that the route declares or that the switch
+        # learned on the uplink.
         for route in router.routes:
             address, length = route.prefix
             if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):
-                exact, after = {**match, f.IPV4_DST: address}, NEXT_HOP if hop.asked else CT_TO
-                yield flow(NAT_OUT_DONE, TO_NEXT_HOP, exact, to_hop, after, cookie=mark)
+                exact, next_table = {**match, f.IPV4_DST: address}, NEXT_HOP if hop.asked else CT_TO
+                yield flow(NAT_OUT_DONE, TO_NEXT_HOP, exact, to_hop, next_table, cookie=mark)
         for subnet, gateway in _subnets(network):
             actions = [
                 *to_hop,
-                # Use the packet-in share of the router's tenant, even if another bridge routed the packet.
+                # Charge packet-ins to the router's tenant, even if another bridge routed the packet.
                 load(ROUTED_FROM, router.networks[0].tag),
                 load(_GATEWAY_ADDRESS, gateway),
                 move(f.IPV4_DST, _NEIGHBOUR_ADDRESS),

@@ -1,8 +1,10 @@
-"""Port security (anti-spoofing): endpoints send from their own MAC and IP; no rogue DHCP server or router.
+"""The port security app, which blocks spoofed addresses, rogue DHCP servers and rogue routers.
 
-Tables port_security and source_address; only checked ports' frames come here. MACs, ARP and neighbour
-discovery in the first, IP sources in the second, so flows grow with MACs plus addresses. What all checked
-ports have in common (what is refused, what a host without an address may send) is one flow each.
+Table port_security checks MAC addresses, ARP and neighbour discovery. Table source_address checks IP source
+addresses. With two tables, the number of flows grows with the sum of MAC and IP addresses. Ports without port
+security skip these checks.
+
+All checked ports share the flows that drop frames, and the flows for endpoints that have no address yet.
 """
 
 from __future__ import annotations
@@ -56,18 +58,30 @@ from vswitchctl.pipeline.fields import (
 from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
 
 DHCP_SERVER, DHCP_CLIENT = 67, 68
-"""UDP ports, RFC 2131 section 4.1."""
+"""The UDP ports of DHCP servers and clients (RFC 2131 section 4.1)."""
 DHCPV6_CLIENT, DHCPV6_SERVER = 546, 547
-"""UDP ports, RFC 8415 section 7.2."""
+"""The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
 EXEMPT, GUARDED, CHECKED, RESERVED, CHOSEN, REFUSED, BPDU = 130, 120, 110, 108, 107, 105, 104
 KNOWN, NO_ADDRESS, SPOOFED, DEFAULT = 100, 90, 50, 0
-"""Priorities. port_security: DHCP and router messages of declared servers, those of all others, valid ARP and
-ND, advertisements of reserved link-local addresses, of chosen ones, any other ARP and ND, BPDUs, the MAC.
-source_address: the endpoint's addresses, hosts without one yet, spoofed ones, frames that are not IP."""
+"""The flow priorities of port security.
+
+From highest to lowest, the flows of table port_security match:
+- DHCP server and router messages from declared servers and routers,
+- the same messages from other endpoints,
+- valid ARP and ND messages,
+- advertisements of reserved link-local addresses,
+- advertisements of self-assigned link-local addresses,
+- all other ARP and ND messages,
+- BPDUs,
+- other frames from an allowed MAC address.
+
+Table source_address uses the last four priorities for allowed addresses, endpoints without an address,
+spoofed addresses and non-IP frames.
+"""
 
 FROM_TAKEN, FROM_CHOSEN = 70, 60
-"""Priorities of source_address: reserved and self-chosen link-local addresses."""
+"""The priorities in table source_address for reserved and for self-assigned link-local addresses."""
 
 _ARP: Match = {ETH_TYPE: ETH_TYPE_ARP}
 _ICMPV6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6}
@@ -77,8 +91,9 @@ _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
 
-# A DHCP server answers from its port to a client's: each alone is enough to deceive a client. The second
-# number makes a frame with both match one flow only.
+# A DHCP reply goes from the server port to the client port. Either port alone can deceive a client, so each
+# port has its own match. The number is a priority offset, which ensures that only one flow applies to a frame
+# with both ports.
 _DHCP: tuple[tuple[Match, int], ...] = (
     ({**_UDP4, UDP_SRC: DHCP_SERVER}, 0),
     ({**_UDP4, UDP_DST: DHCP_CLIENT}, 1),
@@ -89,14 +104,16 @@ _ROUTER: tuple[tuple[Match, int], ...] = (
     ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_RA}, 0),
     ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_REDIRECT}, 0),
 )
-_GUARDS = [Template(PORT_SECURITY, GUARDED + more, match) for match, more in (*_DHCP, *_ROUTER)]
-# Open vSwitch shows a solicitation with unreadable options as one without target and source option.
+_GUARDS = [Template(PORT_SECURITY, GUARDED + offset, match) for match, offset in (*_DHCP, *_ROUTER)]
+# If Open vSwitch cannot parse the options of a neighbour solicitation, it reports the target and the source
+# link-layer address as zero.
 _UNREADABLE = Template(PORT_SECURITY, GUARDED, {**_NS, ND_TARGET: 0})
 _REFUSED = [
     Template(PORT_SECURITY, REFUSED, match)
     for match in ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS}, {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA})
 ]
-# Dropped, and its MAC noted with the port: it may duplicate a declared one (`duplicate_macs.py`).
+# These flows drop a frame and record its source MAC address and port. `duplicate_macs.py` uses the records to
+# find duplicates of declared MAC addresses.
 _NOTED = [
     Template(PORT_SECURITY, priority, match, [note_refused_mac()])
     for priority, match in ((REFUSED, _ARP), (DEFAULT, {}))
@@ -104,7 +121,8 @@ _NOTED = [
 _SPOOFED = [
     Template(SOURCE_ADDRESS, SPOOFED, {ETH_TYPE: ethertype}) for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6)
 ]
-# Without an address: DHCP requests from 0.0.0.0; duplicate address detection, RS and MLD from ::.
+# An endpoint without an address may send DHCP requests from 0.0.0.0. It may also send duplicate address
+# detection, router solicitations and MLD from the unspecified IPv6 address.
 _UNADDRESSED: tuple[Match, ...] = (
     {**_UDP4, IPV4_SRC: 0, UDP_SRC: DHCP_CLIENT, UDP_DST: DHCP_SERVER},
     *(
@@ -116,15 +134,18 @@ _NO_ADDRESS = [Template(SOURCE_ADDRESS, NO_ADDRESS, match, goto=NEXT) for match 
 _NOT_IP = Template(SOURCE_ADDRESS, DEFAULT, {}, goto=NEXT)
 
 LINK_LOCAL: Prefix = (0xFE80 << 112, 64)
-"""RFC 4291 section 2.5.6."""
+"""The IPv6 link-local prefix fe80::/64 (RFC 4291 section 2.5.6)."""
 _MASK = (1 << 128) - (1 << 64)
 TAKEN = (
     (LINK_LOCAL[0], _MASK | (1 << 64) - (1 << 32)),
     (LINK_LOCAL[0] | 0xFFFE << 24, _MASK | 0xFFFF << 24),
 )
-"""(address, mask) of reserved link-local addresses, which no host chooses. Windows, macOS and NetworkManager
-choose random ones (RFC 7217). Those that administrators give to routers are short (fe80::1), those made of a
-MAC have ff:fe in the middle (EUI-64, RFC 4291 appendix A): the endpoint's own of these is allowed by itself.
+"""The link-local addresses that an endpoint must not assign to itself, as (address, mask) pairs.
+
+Windows, macOS and NetworkManager choose random link-local addresses (RFC 7217), which are allowed. Short
+addresses such as fe80::1 are reserved, because administrators assign them to routers. Addresses with ff:fe in
+the middle are reserved, because they are derived from a MAC address (EUI-64, RFC 4291 appendix A). A separate
+flow allows the endpoint's own EUI-64 address.
 """
 
 _SHARED = (*_GUARDS, _UNREADABLE, *_REFUSED)
@@ -137,12 +158,15 @@ _SHARED_ADDRESSES = (
 )
 
 PROBE: Prefix = (0, 32)
-"""The sender address of an ARP probe, RFC 5227 section 1.1."""
+"""The sender address of an ARP probe, which is 0.0.0.0 (RFC 5227 section 1.1)."""
 
 
 _OPTION = (Var("mac"), 0)
-"""The link-layer address option in ND: the endpoint's MAC, or none, as in an answer to a unicast solicitation
-(RFC 4861 section 4.4)."""
+"""The allowed values of the link-layer address option in neighbour discovery.
+
+The option must contain the endpoint's MAC address or be absent. A reply to a unicast solicitation may omit
+the option (RFC 4861 section 4.4).
+"""
 
 Address = int | Var
 
@@ -158,7 +182,10 @@ def _arp(address: Address, length: int) -> Template:
 
 
 def _neighbours(message: Match, option: Field, after: Table, priority: int = CHECKED) -> list[Template]:
-    """Messages of neighbour discovery. option: the field with their link-layer address."""
+    """Return the templates that allow a neighbour discovery message with a valid link-layer address.
+
+    `option` is the field that contains the link-layer address.
+    """
     return [
         Template(PORT_SECURITY, priority, {**_SENDER, **message, option: value}, goto=after)
         for value in _OPTION
@@ -166,19 +193,22 @@ def _neighbours(message: Match, option: Field, after: Table, priority: int = CHE
 
 
 def _from(field: Field, address: Address, length: int, priority: int = KNOWN) -> Template:
-    """IP packets with a source address that begins with these bits."""
+    """Return the template that allows IP packets whose source address is in the given prefix."""
     ethertype = ETH_TYPE_IPV4 if field is IPV4_SRC else ETH_TYPE_IPV6
     match: Match = {**_SENDER, ETH_TYPE: ethertype, **_leading(field, address, length)}
     return Template(SOURCE_ADDRESS, priority, match, goto=NEXT)
 
 
 def _ipv4(address: Address, length: int) -> list[Template]:
-    """ARP and packets from an address."""
+    """Return the templates that allow ARP and IPv4 packets from a prefix."""
     return [_arp(address, length), _from(IPV4_SRC, address, length)]
 
 
 def _ipv6(address: Address, length: int, priority: int = CHECKED, source: int = KNOWN) -> list[Template]:
-    """Advertisements of an address, and packets from it. priority, source: of the two."""
+    """Return the templates that allow neighbour advertisements for an IPv6 prefix and packets from it.
+
+    `priority` is the priority for the advertisements, and `source` is the priority for the packets.
+    """
     advertised: Match = {**_NA, **_leading(ND_TARGET, address, length)}
     return [
         *_neighbours(advertised, ND_TLL, SOURCE_ADDRESS, priority),
@@ -187,7 +217,10 @@ def _ipv6(address: Address, length: int, priority: int = CHECKED, source: int = 
 
 
 SHAPES_KEPT = 1024
-"""Maximum number of cached shapes: most endpoints have one address of each IP version."""
+"""The maximum number of cached template sets.
+
+Most endpoints have one address of each IP version, and therefore share a template set.
+"""
 
 
 @lru_cache(maxsize=SHAPES_KEPT)
@@ -200,27 +233,31 @@ def _of_source(
     ipv4: tuple[int, ...],
     ipv6: tuple[int, ...],
 ) -> TemplateSet:
-    """The flows of an allowed source, with its port, its MAC and the addresses of its prefixes in this order.
+    """Return the flow templates that allow one source MAC address and its IP prefixes.
 
-    by_address: its packets are checked against those. probes: it may send ARP probes. chooses: it may have a
-    link-local address of its own choice. ipv4, ipv6: lengths of its prefixes.
+    The template variables are the port, the MAC address and the address of each prefix, in this order.
+    `by_address` enables the check of IP source addresses. `probes` allows ARP probes, and `chooses` allows a
+    self-assigned link-local address. `ipv4` and `ipv6` contain the prefix lengths.
     """
-    after = SOURCE_ADDRESS if by_address else ARP_ND
+    next_table = SOURCE_ADDRESS if by_address else ARP_ND
     exempt = (*(_DHCP if dhcp_server else ()), *(_ROUTER if router else ()))
     return TemplateSet(
-        Template(PORT_SECURITY, KNOWN, _SENDER, goto=after),
-        *_neighbours(_NS, ND_SLL, after),
-        *([] if by_address else [_arp(0, 0), *_neighbours(_NA, ND_TLL, after)]),
-        *(Template(PORT_SECURITY, EXEMPT + more, {**_SENDER, **match}, goto=after) for match, more in exempt),
+        Template(PORT_SECURITY, KNOWN, _SENDER, goto=next_table),
+        *_neighbours(_NS, ND_SLL, next_table),
+        *([] if by_address else [_arp(0, 0), *_neighbours(_NA, ND_TLL, next_table)]),
+        *(
+            Template(PORT_SECURITY, EXEMPT + offset, {**_SENDER, **match}, goto=next_table)
+            for match, offset in exempt
+        ),
         *([_arp(*PROBE)] if probes else []),
         *(_ipv6(*LINK_LOCAL, CHOSEN, FROM_CHOSEN) if chooses else []),
-        *(shape for at, length in enumerate(ipv4) for shape in _ipv4(Var(f"ipv4 {at}"), length)),
-        *(shape for at, length in enumerate(ipv6) for shape in _ipv6(Var(f"ipv6 {at}"), length)),
+        *(template for index, length in enumerate(ipv4) for template in _ipv4(Var(f"ipv4 {index}"), length)),
+        *(template for index, length in enumerate(ipv6) for template in _ipv6(Var(f"ipv6 {index}"), length)),
     )
 
 
 VRRP = 112
-"""IP protocol number of VRRP, RFC 5798 section 5.1.1.4."""
+"""The IP protocol number of VRRP (RFC 5798 section 5.1.1.4)."""
 
 _VRRP = {
     version: Template(
@@ -234,7 +271,10 @@ _VRRP = {
         (6, ETH_TYPE_IPV6, IPV6_SRC, IPV6_DST, 0xFF02 << 112 | 18),
     )
 }
-"""VRRP advertisements come from the virtual MAC and the router's own address: RFC 5798 section 7.2."""
+"""The templates that allow VRRP advertisements, by IP version.
+
+An advertisement comes from the virtual MAC address and the router's own IP address (RFC 5798 section 7.2).
+"""
 
 
 _SPANNING_TREE = Template(PORT_SECURITY, BPDU, {ETH_DST: BRIDGE_GROUP}, [note_bpdu()])
@@ -242,19 +282,19 @@ _SPANNING_TREE = Template(PORT_SECURITY, BPDU, {ETH_DST: BRIDGE_GROUP}, [note_bp
 
 def _shared(owner: Owner, by_address: bool) -> Iterator[Flow]:
     mark = cookie(owner)
-    yield from (shape(mark) for shape in _SHARED)
-    yield from (shape(mark, learned=cookie(owner, LEARNED_RULE)) for shape in (_SPANNING_TREE, *_NOTED))
+    yield from (template(mark) for template in _SHARED)
+    yield from (template(mark, learned=cookie(owner, LEARNED_RULE)) for template in (_SPANNING_TREE, *_NOTED))
     if by_address:
-        yield from (shape(mark) for shape in _SHARED_ADDRESSES)
+        yield from (template(mark) for template in _SHARED_ADDRESSES)
 
 
 def _port(port: int, security: PortSecurity) -> Iterator[Entry]:
     mark = cookie(security.owner)
     for source in security.sources:
         probes = (0, 0) not in source.ipv4 and PROBE not in source.ipv4
-        chooses = not source.any_address and LINK_LOCAL not in source.ipv6
-        lengths = [tuple([length for _, length in some]) for some in (source.ipv4, source.ipv6)]
-        allowed = not source.any_address, security.dhcp_server, security.router, probes, chooses
+        any_link_local = not source.any_address and LINK_LOCAL not in source.ipv6
+        lengths = [tuple([length for _, length in prefixes]) for prefixes in (source.ipv4, source.ipv6)]
+        allowed = not source.any_address, security.dhcp_server, security.router, probes, any_link_local
         addresses = [address for address, length in (*source.ipv4, *source.ipv6) if length]
         yield from _of_source(*allowed, *lengths).of(mark, port, source.mac, *addresses)
         for version, address in source.routers:
@@ -267,22 +307,22 @@ def _port_part(port: SwitchPort) -> Part:
 
 @dataclass(frozen=True)
 class PortSecurityApp:
-    """App: port security. Ports that are not checked have no flow here."""
+    """The port security app. It adds no flows for a port without port security."""
 
     name: str = "port-security"
     tables: tuple[Table, ...] = (PORT_SECURITY, SOURCE_ADDRESS, REFUSED_MACS, BPDUS)
     reads: tuple[str, ...] = ("owner", "ports")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Flows that allow each checked port its own sources, and drop the rest."""
+        """Yield the flows that allow each port's own source addresses and drop all other sources."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield a shared part, and a part for each port with port security."""
+        """Yield one shared group of flows, and a group for each port with port security."""
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
             securities = (port.security for port in checked if port.security is not None)
-            by_address = any(not source.any_address for one in securities for source in one.sources)
+            by_address = any(not source.any_address for security in securities for source in security.sources)
             yield Part("shared", (switch.owner, by_address), _shared)
         yield Parts(checked, _port_part)
 

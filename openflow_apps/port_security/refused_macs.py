@@ -1,4 +1,7 @@
-"""Records the source MAC of a refused frame, which may duplicate a declared MAC (`duplicate_macs.py`)."""
+"""Record the source MAC addresses of frames that port security drops.
+
+`duplicate_macs.py` uses the records to find duplicates of declared MAC addresses.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ REFUSED_SECONDS, REFUSED_MOST = 300, 256
 
 
 def note_refused_mac() -> Action:
-    """Return the action that records the MAC and its port. The variable `learned` is the entry's cookie."""
+    """Return the action that records the source MAC address and the ingress port of a dropped frame.
+
+    The template variable `learned` is the cookie of the learned flow.
+    """
     return learn(
         REFUSED_MACS,
         priority=0,

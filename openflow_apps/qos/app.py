@@ -1,12 +1,12 @@
-"""QoS by OpenFlow meters: rate limits and packet rates; DSCP marking, queue selection.
+"""The QoS app, which limits bit rates and packet rates, sets DSCP values and selects queues.
 
-Packets of an interface with a guaranteed rate get their queue here, on the ingress bridge; which ports have
-such a queue is in Open vSwitch's database (`vswitchctl/features/qos/compile_queues.py`).
+The ingress bridge selects the queue for an interface with a guaranteed rate. The queues themselves are
+configured in the Open vSwitch database (`vswitchctl/features/qos/compile_queues.py`).
 
-Tables qos_from and qos_from_packets for what a port sends, qos_to and qos_to_packets for what it receives;
-`storm_control.py` has those in between. Each limit is a meter of the bridge: a packet over it is dropped. A
-flow has one meter, so a second limit of a direction takes a second table. A port without limits costs no
-flow, and a bridge two.
+Tables qos_from and qos_from_packets limit outbound traffic, and tables qos_to and qos_to_packets limit
+inbound traffic. `storm_control.py` fills the storm control tables between them. Each limit is an OpenFlow
+meter that drops excess packets. A flow can have only one meter, so a second limit in the same direction needs
+a second table. A bridge needs two default flows, and a port without limits needs no flows.
 """
 
 from __future__ import annotations
@@ -44,20 +44,27 @@ from vswitchctl.pipeline.tables import (
 )
 
 BACK, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
-"""Priorities: copies back to the ingress port, packets marked with a DSCP, limited ones, everything else."""
+"""The flow priorities in the QoS tables.
+
+In this order, they are for flooded copies to the ingress port, packets that get a DSCP value, rate-limited
+packets, and all other packets.
+"""
 
 RATE_FROM, PACKETS_FROM, RATE_TO, PACKETS_TO = range(4)
-"""Slots of a port's meters, before those of storm control. A slot is part of the meter's id: it stays."""
+"""The slot numbers of a port's rate limit meters. Storm control uses the slots from 4 upwards.
+
+A slot number is part of the meter ID, so it must not change.
+"""
 
 _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
-# A flood has a copy for its ingress port, which is never sent, so the meter must not count it.
+# Flooding also creates a copy for the ingress port. That copy is never sent, so the meter must not count it.
 _TO_BACK = Template(QOS_TO, BACK, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
 
 @cache
 def _step(table: Table, goto: Table, metered: bool, queued: bool = False) -> Template:
-    """Template for every packet of a port."""
+    """Return the template that applies an optional meter and queue to all packets of a port."""
     match: Match = {(IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT): Var("port")}
     return Template(table, LIMITED, match, _queue(queued), goto, meter=Var("meter") if metered else None)
 
@@ -88,7 +95,7 @@ def _meters(limits: PortLimits) -> Iterator[Meter]:
 
 
 class _Port:
-    """The flows of one port with limits."""
+    """Builds the QoS flows of one port."""
 
     def __init__(self, port: SwitchPort, limits: PortLimits) -> None:
         self._port = port.ofport
@@ -101,44 +108,46 @@ class _Port:
         return template(self._cookie, port=self._port, **values)
 
     def sending(self) -> Iterator[Flow]:
-        """Flows for what the port sends: bit rate, packet rate, storm limits."""
+        """Yield the flows that limit the port's outbound traffic and pass it to storm control."""
         limits = self._limits
-        after = STORM if limits.limits_groups else NEXT
-        first, second = _both(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
-        following = after if second is None else QOS_FROM_PACKETS
-        metered, queued = first is not None, limits.queue > 0
+        after_limits = STORM if limits.limits_groups else NEXT
+        first_slot, second_slot = _both(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
+        next_table = after_limits if second_slot is None else QOS_FROM_PACKETS
+        metered, queued = first_slot is not None, limits.queue > 0
         queue = {"queue": limits.queue} if queued else {}
         if metered or queued or limits.limits_groups:
-            yield self._metered(_step(QOS_FROM, following, metered, queued), first, **queue)
+            yield self._metered(_step(QOS_FROM, next_table, metered, queued), first_slot, **queue)
         if limits.dscp is not None:
             for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6):
-                template = _mark(ethertype, following, metered, queued)
-                yield self._metered(template, first, dscp=limits.dscp, **queue)
-        if second is not None:
-            yield self._metered(_step(QOS_FROM_PACKETS, after, True), second)
+                template = _mark(ethertype, next_table, metered, queued)
+                yield self._metered(template, first_slot, dscp=limits.dscp, **queue)
+        if second_slot is not None:
+            yield self._metered(_step(QOS_FROM_PACKETS, after_limits, True), second_slot)
 
     def receiving(self) -> Iterator[Flow]:
-        """Flows for what goes to the port."""
+        """Yield the flows that limit the port's inbound traffic."""
         limits = self._limits
-        first, second = _both(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
-        if first is not None:
+        first_slot, second_slot = _both(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
+        if first_slot is not None:
             yield _TO_BACK(self._cookie, port=self._port)
-            yield self._metered(_step(QOS_TO, NEXT if second is None else QOS_TO_PACKETS, True), first)
-        if second is not None:
-            yield self._metered(_step(QOS_TO_PACKETS, NEXT, True), second)
+            yield self._metered(
+                _step(QOS_TO, NEXT if second_slot is None else QOS_TO_PACKETS, True), first_slot
+            )
+        if second_slot is not None:
+            yield self._metered(_step(QOS_TO_PACKETS, NEXT, True), second_slot)
 
 
 def _both(
     rate: Limit | None, rate_slot: int, packets: Limit | None, packets_slot: int
 ) -> tuple[int | None, int | None]:
-    """The slots of the first and of the second limit."""
+    """Return the meter slots of the limits that are set, padded with None to two values."""
     slots = [slot for limit, slot in ((rate, rate_slot), (packets, packets_slot)) if limit is not None]
     return (slots[0] if slots else None), (slots[1] if len(slots) > 1 else None)
 
 
 @dataclass(frozen=True)
 class Qos:
-    """App: rate limits, storm control, DSCP marking, and the tenants' shares of packet-ins."""
+    """The app for rate limits, storm control, DSCP marking and each tenant's packet-in limit."""
 
     name: str = "qos"
     tables: tuple[Table, ...] = (
@@ -148,7 +157,7 @@ class Qos:
     reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats")
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
-        """Every flow of one bridge's limits."""
+        """Yield the QoS flows of one bridge."""
         mark = cookie(switch.owner)
         if switch.networks:
             yield _FROM_DEFAULT(mark)
@@ -163,7 +172,7 @@ class Qos:
         yield from packet_in_shares.share_flows(switch)
 
     def meters(self, switch: Switch) -> Iterator[Meter]:
-        """The meters of these flows."""
+        """Yield the meters that the QoS flows of one bridge use."""
         for port in switch.ports:
             if port.limits is not None:
                 yield from _meters(port.limits)

@@ -21,14 +21,20 @@ from vswitchctl.pipeline.registers import NETWORK, ROUTED_FROM
 from vswitchctl.pipeline.tables import PUNT
 
 BY_SENDER, BY_NETWORK, DEFAULT = 110, 100, 0
-"""The priorities of the table. A routed packet counts for the network in which it was sent."""
+"""The flow priorities in table punt. A routed packet is charged to the tenant of its source network."""
 
 MAX_TENANT_RATE, BURST = 1000, 50
-"""The highest rate of a tenant in packets per second, and its burst. Linux limits ICMP messages to the same
-values (icmp_msgs_per_sec and icmp_msgs_burst in Documentation/networking/ip-sysctl.rst)."""
+"""A tenant's maximum number of packet-ins per second, and the burst size.
+
+Linux limits ICMP messages to the same values (icmp_msgs_per_sec and icmp_msgs_burst in
+Documentation/networking/ip-sysctl.rst).
+"""
 
 BRIDGE_RATE, MIN_TENANT_RATE = 4000, 100
-"""The packets per second that the tenants of a bridge divide equally, and the lowest rate of a tenant."""
+"""The tenants of a bridge share `BRIDGE_RATE` packet-ins per second equally.
+
+Each tenant gets at least `MIN_TENANT_RATE` packet-ins per second.
+"""
 
 
 def share_flows(switch: Switch) -> Iterator[Flow]:
@@ -37,7 +43,7 @@ def share_flows(switch: Switch) -> Iterator[Flow]:
         return
     mark = cookie(switch.owner)
     yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
-    # Packets from the outer network of a NAT router use the share of the tenant that receives them.
+    # Packet-ins from the outside network of a NAT router are charged to the tenant that receives the packets.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
     meter_ids = _meter_ids(switch.networks)

@@ -1,7 +1,7 @@
-"""Storm control: limits for the broadcast, multicast and unknown unicast packets that a port sends.
+"""Storm control, which limits the broadcast, multicast and unknown unicast packets that a port sends.
 
-Tables storm, and unknown_storm for unicast to an address that no port has; `app.py` sends packets there.
-Each limit is a meter of the bridge: a packet over it is dropped.
+Table storm limits broadcast and multicast, and table unknown_storm limits unknown unicast. Each limit is an
+OpenFlow meter that drops excess packets. The QoS app in `app.py` owns both tables.
 """
 
 from __future__ import annotations
@@ -21,13 +21,18 @@ from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, NEXT, STORM, UNKNOWN_STORM
 
 LIMITED, DEFAULT = 100, 0
-"""Priorities: limited packets, and everything else. In storm, LIMITED + 1 is broadcast: a group address like
-any other, with a limit of its own."""
+"""The flow priorities for rate-limited packets and for all other packets.
+
+Broadcast has its own limit but also matches the multicast flow, so it uses the priority `LIMITED` + 1.
+"""
 
 BROADCAST = 0xFFFFFFFFFFFF
 
 TO_ALL, TO_GROUPS, TO_UNKNOWN = 4, 5, 6
-"""Slots of a port's meters, after those of `app.py`. A slot is part of the meter's id: it stays."""
+"""The slot numbers of a port's storm control meters, which follow the slot numbers in `app.py`.
+
+A slot number is part of the meter ID, so it must not change.
+"""
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
 _NOWHERE: Match = {IN_PORT: Var("port"), OUT_PORT: 0}
@@ -44,7 +49,7 @@ def _group(broadcast: bool, metered: bool) -> Template:
 
 
 def default_flows(mark: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:
-    """Let everything else pass, in the tables that some port of the bridge needs."""
+    """Yield a default flow that passes packets on, for each storm control table that the bridge uses."""
     limited = list(ports)
     if any(limits.limits_groups for limits in limited):
         yield _STORM_DEFAULT(mark)
@@ -53,7 +58,7 @@ def default_flows(mark: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:
 
 
 def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
-    """The flows of one port's storm limits."""
+    """Yield the storm control flows of one port."""
     mark = cookie(limits.owner)
     if limits.limits_groups:
         metered = limits.broadcast is not None
@@ -66,7 +71,7 @@ def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
 
 
 def port_meters(limits: PortLimits) -> Iterator[Meter]:
-    """The meters of these flows."""
+    """Yield the storm control meters of one port."""
     by_slot = (
         (TO_ALL, limits.broadcast),
         (TO_GROUPS, limits.multicast),

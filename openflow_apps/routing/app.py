@@ -1,9 +1,11 @@
-"""Distributed routing on the ingress bridge: gateways answer ARP, ND and ping; longest prefix match.
+"""The routing app, which routes packets on their ingress bridge by longest prefix match.
 
-Tables gateway, gateway_nd, route, mtu and neighbour, and those of floating addresses. A gateway has the same
-MAC on every bridge. A routed packet goes on as a frame of the next network, from that network's gateway, and
-is not routed again. Packets without TTL or route, or over the next network's MTU, are dropped; the daemon, if
-it runs, sends their sender an ICMP error.
+The app owns tables gateway, gateway_nd, route, mtu and neighbour, and the tables for virtual IPs. A gateway
+has the same MAC address on every bridge, and replies to ARP, neighbour discovery and ping. A routed packet
+continues as a frame from the gateway of the next network, and is not routed again.
+
+The switch drops a packet if its TTL expires, if it has no route, or if it exceeds the next network's MTU. If
+the daemon is running, the daemon sends an ICMP error to the sender.
 """
 
 from __future__ import annotations
@@ -56,25 +58,35 @@ from vswitchctl.pipeline.tables import (
 )
 
 FOR_US, OTHER, DEFAULT = 100, 90, 0
-"""Priorities of gateway and neighbour: known addresses, other frames to a gateway's MAC, the rest."""
+"""The flow priorities in tables gateway and neighbour.
+
+From highest to lowest, the flows match known IP addresses, other frames to a gateway's MAC address, and all
+remaining frames.
+"""
 
 ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, EXPIRED, PREFIX, NO_WAY = 400, 390, 380, 379, 370, 100, 50
-"""Priorities of route. PREFIX plus the prefix length, 100 to 228: the longest prefix decides."""
+"""The flow priorities in table route.
+
+A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longest prefix wins.
+"""
 
 LARGE = 400
-"""Priority in mtu, where prefixes have the same as in route."""
+"""The priority of oversized packets in table mtu. Routes have the same priorities as in table route."""
 
 TTL = 64
-"""Of what a gateway answers: IANA, IP Option Numbers, the recommended default."""
+"""The TTL of a gateway's ping replies. IANA recommends this default in its list of IP option numbers."""
 
 ROUTER_FLAG = 0x80000000
-"""Flag R of an advertisement, RFC 4861 section 4.4."""
+"""The Router flag of a neighbour advertisement (RFC 4861 section 4.4)."""
 
 MARTIANS = (
     *("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"),
     *("::/127", "fe80::/10", "ff00::/8"),
 )
-"""Martians, never routed to or from: RFC 1812 5.3.7, RFC 3927 2.7, RFC 4291 2.5.2, 2.5.3, 2.5.6 and 2.7."""
+"""A router never forwards packets from or to these prefixes (martian addresses).
+
+See RFC 1812 section 5.3.7, RFC 3927 section 2.7, and RFC 4291 sections 2.5.2, 2.5.3, 2.5.6 and 2.7.
+"""
 
 _INGRESS = Bits(f.IN_PORT, 0, 32, "in_port")
 _IP = {4: f.ETH_TYPE_IPV4, 6: f.ETH_TYPE_IPV6}
@@ -83,7 +95,8 @@ _DST = {4: f.IPV4_DST, 6: f.IPV6_DST}
 _BITS = {4: 32, 6: 128}
 _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_CODE: 0}
 
-# Open vSwitch never sends to a packet's ingress port, so what may leave by it gets in_port 0.
+# Open vSwitch never outputs a packet to its ingress port. Setting in_port to 0 lets the packet leave through
+# any port.
 _FROM_NOWHERE = load(_INGRESS, 0)
 _BACK = [move(f.IN_PORT, OUT_PORT), _FROM_NOWHERE]
 
@@ -125,7 +138,8 @@ _SOLICITED = Template(
     ],
     goto=GATEWAY_ND,
 )
-# Duplicate address detection has no source option, so no room for the answer's (RFC 4862 section 5.4.2).
+# A solicitation for duplicate address detection has no link-layer address option (RFC 4862 section 5.4.2).
+# The switch drops such a solicitation, because it has no room for the option that the reply needs.
 _NO_SOURCE = Template(GATEWAY, FOR_US + 1, {**_SOLICITATION, f.ND_SLL: 0})
 _ADVERTISE = Template(
     GATEWAY_ND,
@@ -149,12 +163,15 @@ _NOT_FOR_US = Template(GATEWAY, DEFAULT, {}, goto=L2_LEARNING)
 
 
 def _echo(version: int) -> Template:
-    """Turn an echo request (ping) into its reply. A fragment of one cannot be answered by itself."""
+    """Return the template that rewrites an echo request (ping) into its reply.
+
+    The template does not match fragments, because the switch cannot reply to a single fragment.
+    """
     icmp: Match = {f.IP_PROTO: f.PROTO_ICMP, f.ICMP_TYPE: 8, f.ICMP_CODE: 0}
-    answered = set_field(f.ICMP_TYPE, 0)
+    set_reply_type = set_field(f.ICMP_TYPE, 0)
     if version == 6:
         icmp = {f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_TYPE: 128, f.ICMPV6_CODE: 0}
-        answered = set_field(f.ICMPV6_TYPE, 129)
+        set_reply_type = set_field(f.ICMPV6_TYPE, 129)
     match: Match = {
         ROUTER: Var("router"),
         f.ETH_TYPE: _IP[version],
@@ -169,7 +186,7 @@ def _echo(version: int) -> Template:
         move(SCRATCH, f.ETH_DST),
         move(_SRC[version], _DST[version]),
         set_field(_SRC[version], Var("address")),
-        answered,
+        set_reply_type,
         set_field(f.IP_TTL, TTL),
         *_BACK,
     ]
@@ -194,7 +211,7 @@ _NEIGHBOUR = {
 
 
 def _never() -> Iterator[Template]:
-    """Drop martian addresses and packets with a TTL of 0."""
+    """Yield the templates that drop packets with a martian address or a TTL of 0."""
     for text in MARTIANS:
         net = ip_network(text)
         prefix = int(net.network_address), int(net.netmask)
@@ -209,7 +226,7 @@ _NEVER = tuple(_never())
 
 
 def _told(version: int, table: Table, priority: int, match: Match, opcode: Opcode) -> Template:
-    """Drop a packet, and punt it for an ICMP error from the gateway that it was sent to."""
+    """Return a template that drops a packet and asks the daemon to send an ICMP error from the gateway."""
     words = GATEWAY_WORDS[: _BITS[version] // 32]
     loads = [load(word, Var(word.name)) for word in words]
     full_match: Match = {NETWORK: Var("network"), f.ETH_TYPE: _IP[version], **match}
@@ -222,7 +239,7 @@ _LARGE = {version: _told(version, MTU, LARGE, {TOO_LARGE: 1}, Opcode.TOO_LARGE) 
 
 
 def _answer(packet: PacketIn, kinds: Mapping[int, tuple[int, int]], mtu: int = 0) -> Iterator[PacketOut]:
-    """An ICMP error from the gateway, back by the port that the packet came from."""
+    """Send an ICMP error from the gateway through the packet's ingress port."""
     version = version_of(packet.data)
     if version is None:
         return
@@ -234,26 +251,29 @@ def _answer(packet: PacketIn, kinds: Mapping[int, tuple[int, int]], mtu: int = 0
 
 
 def time_exceeded(packet: PacketIn) -> Iterator[PacketOut]:
-    """ICMP time exceeded: the TTL or hop limit ended here."""
+    """Reply with ICMP "time exceeded" to a packet whose TTL or hop limit has expired."""
     return _answer(packet, TIME_EXCEEDED)
 
 
 def no_route(packet: PacketIn) -> Iterator[PacketOut]:
-    """ICMP destination unreachable: no route."""
+    """Reply with ICMP "destination unreachable" to a packet for which the router has no route."""
     return _answer(packet, NO_ROUTE)
 
 
 def too_large(packet: PacketIn) -> Iterator[PacketOut]:
-    """ICMP "fragmentation needed" or "packet too big", with the next network's MTU (path MTU discovery).
+    """Reply with ICMP "fragmentation needed" or "packet too big", and report the next network's MTU.
 
-    Of IPv4 without DF, too, which a router would fragment and a switch cannot: a sender that knows the path
-    MTU does that itself.
+    An IPv4 packet without the DF flag also gets this error, because the switch cannot fragment packets. After
+    the sender has learned the path MTU, the sender fragments its packets itself.
     """
     return _answer(packet, PACKET_TOO_BIG, packet.register(NEXT_MTU))
 
 
 def _network(network: RoutedNetwork, router: int, measured: Collection[int]) -> Iterator[Flow]:
-    """measured: IP versions of packets that may be too large for some network of the router."""
+    """Yield the gateway flows for one network of a router.
+
+    `measured` contains the IP versions for which the router checks packets against an MTU.
+    """
     mark = cookie(network.owner)
     for version, address in network.gateways:
         if version == 4:
@@ -263,7 +283,8 @@ def _network(network: RoutedNetwork, router: int, measured: Collection[int]) -> 
             yield _NO_SOURCE(mark, network=network.tag, address=address)
         yield ANSWER_PING[version](mark, router=router, address=address)
         yield _OWN[version](mark, router=router, address=address)
-    for version, address in dict(reversed(network.gateways)).items():  # the first of each version
+    # ICMP errors come from the first gateway address of each IP version.
+    for version, address in dict(reversed(network.gateways)).items():
         words = address_words(GATEWAY_WORDS, version, address)
         yield SEND_TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)
         yield _EXPIRED[version](mark, network=network.tag, **words)
@@ -282,18 +303,22 @@ def _prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[int, Ma
 
 
 def _onto(tag: int, gateway: int) -> list[Action]:
-    """Route one hop: decrement the TTL, and move the packet to the next network, from its gateway."""
+    """Return the actions that decrement the TTL and send a packet from the gateway of the next network."""
     return [dec_ttl(), load(NETWORK, tag), set_field(f.ETH_SRC, gateway), _FROM_NOWHERE]
 
 
 def _route(
     mtu: int, prefix: tuple[int, Match], actions: Sequence[Action], goto: Table, mark: int
 ) -> Iterator[Flow]:
-    """Route into a network of this MTU, 0 for any: a packet is measured here and routed one table later."""
+    """Yield the flows of one route into a network with the given MTU.
+
+    Table route checks the packet's length, and table mtu then routes the packet. If `mtu` is 0, table route
+    routes the packet without a check.
+    """
     priority, match = prefix
     if mtu:
-        length = [load(NEXT_MTU, mtu), check_pkt_larger(mtu + ETHERNET, TOO_LARGE)]
-        yield flow(ROUTE, priority, match, length, MTU, cookie=mark)
+        check_length = [load(NEXT_MTU, mtu), check_pkt_larger(mtu + ETHERNET, TOO_LARGE)]
+        yield flow(ROUTE, priority, match, check_length, MTU, cookie=mark)
     yield flow(MTU if mtu else ROUTE, priority, match, actions, goto, cookie=mark)
 
 
@@ -301,21 +326,24 @@ def _routes(router: SwitchRouter) -> Iterator[Flow]:
     for network in router.networks:
         for version, prefix in network.subnets:
             prefix_match = _prefix(router.number, version, prefix)
-            onto = _onto(network.tag, network.mac)
-            yield from _route(network.mtu, prefix_match, onto, NEIGHBOUR, cookie(network.owner))
+            actions = _onto(network.tag, network.mac)
+            yield from _route(network.mtu, prefix_match, actions, NEIGHBOUR, cookie(network.owner))
     for route in router.routes:
         prefix_match = _prefix(router.number, route.version, route.prefix)
-        onto = _onto(route.tag, route.gateway)
+        actions = _onto(route.tag, route.gateway)
         if route.floating:
-            onto, after = [*onto, *to_floating(route.version, route.floating)], FLOATING
+            actions, next_table = [*actions, *to_floating(route.version, route.floating)], FLOATING
         else:
-            onto, after = [*onto, set_field(f.ETH_DST, route.mac)], L2_LOOKUP
-        yield from _route(route.mtu, prefix_match, onto, after, cookie(router.owner, route.number))
+            actions, next_table = [*actions, set_field(f.ETH_DST, route.mac)], L2_LOOKUP
+        yield from _route(route.mtu, prefix_match, actions, next_table, cookie(router.owner, route.number))
 
 
 @dataclass(frozen=True)
 class Routing:
-    """App: routing. A bridge without routers costs one flow; a router one for each address it can reach."""
+    """The routing app.
+
+    A router needs one flow for each address that it can reach. A bridge without routers needs only one flow.
+    """
 
     name: str = "routing"
     tables: tuple[Table, ...] = (
@@ -332,7 +360,7 @@ class Routing:
     )
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
-        """Every flow of one bridge's routers."""
+        """Yield the flows of all routers on one bridge."""
         mark = cookie(switch.owner)
         if switch.networks or switch.routers:
             yield _NOT_FOR_US(mark)
@@ -346,11 +374,11 @@ class Routing:
         if any(router.floating for router in switch.routers):
             yield from floating_known(switch.owner)
         for router in switch.routers:
-            measured = {
+            versions_with_mtu = {
                 version for network in router.networks if network.mtu for version, _ in network.subnets
             } | {route.version for route in router.routes if route.mtu}
             for network in router.networks:
-                yield from _network(network, router.number, measured)
+                yield from _network(network, router.number, versions_with_mtu)
             yield from _routes(router)
             for neighbour in router.neighbours:
                 yield _NEIGHBOUR[neighbour.version](
@@ -365,4 +393,4 @@ class Routing:
 APP = Routing()
 
 APPS = [APP, next_hop.APP]
-"""The entry point of routing. The flows of next hops have other inputs, and are compiled separately."""
+"""The apps that routing registers. Next hops have their own app, because their flows have other inputs."""

@@ -1,11 +1,12 @@
-"""Floating addresses (failover by VRRP or keepalived) behind gateways: the switch learns their current MAC.
+"""Learn the current MAC addresses of virtual IPs, which move between interfaces with VRRP or keepalived.
 
-Tables floating, floating_learned and floating_known, and flows of gateway and neighbour. An interface
-announces its address to its network (gratuitous ARP, unsolicited ND), which reaches every bridge where
-packets are routed into it. An answer to a gateway is broadcast by its ingress bridge, because any of these
-bridges may have asked.
+This module fills tables floating, floating_learned and floating_known, and adds flows to tables gateway and
+neighbour. An interface announces a virtual IP with a gratuitous ARP or an unsolicited neighbour
+advertisement. The announcement reaches every bridge that routes into the network. The ingress bridge also
+broadcasts replies to a gateway, because any of these bridges may have sent the request.
 
-Only pairs of MAC and address that the file has are learned; port security keeps interfaces to their own.
+The switch learns only the pairs of MAC and IP address that the topology allows. Port security prevents an
+interface from announcing the pairs of another interface.
 """
 
 from __future__ import annotations
@@ -35,22 +36,32 @@ from vswitchctl.pipeline.tables import (
 )
 
 DECLARED, RANGE = 100, 90
-"""Priorities of floating: addresses that an interface declares, and those that are only allowed."""
+"""The priorities in table floating for an interface's declared addresses and for allowed address ranges."""
 
 UNDECLARED = 90
-"""Priority of neighbour, below the addresses that one interface alone has."""
+"""The priority of possible virtual IPs in table neighbour, below the fixed addresses of interfaces."""
 
 TO_GATEWAY, ANNOUNCED = 96, 95
-"""Priorities of table gateway: below requests for its own MAC, above other frames to it."""
+"""The priorities of the flows that learn virtual IPs in table gateway.
+
+They are below the flows that reply to ARP and ND, and above the flows for other frames to a gateway.
+"""
 
 MAX_LEARNED = 2048
-"""Maximum number of flows of one MAC in floating_learned, two for each address: IPv6 ranges are huge."""
+"""The maximum number of flows for one MAC address in table floating_learned.
+
+Each virtual IP needs two flows. The limit is necessary because an allowed IPv6 range can be huge.
+"""
 
 _BROADCAST = 0xFFFFFFFFFFFF
 
 
 class _Version(NamedTuple):
-    """said: matches ARP or an advertisement of an interface. address, mac: the fields that hold them."""
+    """The packet fields from which the switch learns the virtual IPs of one IP version.
+
+    `said` matches an ARP packet or a neighbour advertisement. `address` and `mac` are the fields that contain
+    the announced addresses.
+    """
 
     ethertype: int
     destination: Field
@@ -77,7 +88,7 @@ _VERSIONS = {
 
 
 def _slices(field: Field) -> Iterator[tuple[Bits, Bits]]:
-    """(32 bits of a field, the register for them), first word first."""
+    """Yield each 32-bit word of an address field with its register, most significant word first."""
     count = field.bits // 32
     for number, word in enumerate(NEXT_HOP_WORDS[:count]):
         yield Bits(field, 32 * (count - 1 - number), 32, field.name), word
@@ -110,17 +121,17 @@ _KNOWN = (
 
 
 def floating_known(owner: Owner) -> Iterator[Flow]:
-    """The flows that all routers of a bridge have in common."""
+    """Yield the flows of table floating_known, which all routers of a bridge share."""
     return (template(cookie(owner)) for template in _KNOWN)
 
 
 def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
-    """Flows of one router's floating addresses: to look up their current MAC, and to learn it."""
-    macs = {network.tag: network.owner for network in router.networks}
+    """Yield the flows that learn and look up the MAC addresses of one router's virtual IPs."""
+    network_owners = {network.tag: network.owner for network in router.networks}
     for tag, version in sorted(
         {(floating_range.tag, floating_range.version) for floating_range in router.floating}
     ):
-        yield _NEIGHBOUR[version](cookie(macs[tag]), network=tag)
+        yield _NEIGHBOUR[version](cookie(network_owners[tag]), network=tag)
     for floating_range in router.floating:
         yield _asked(floating_range)
     for source in router.sources:
@@ -128,13 +139,16 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
 
 
 def to_floating(version: int, address: int) -> list[Action]:
-    """For a route by a floating next hop: load the address that table floating looks up."""
+    """Return the actions that load a next hop's virtual IP into the registers that table floating matches."""
     words = address_words(NEXT_HOP_WORDS, version, address)
     return [load(word, words[word.name]) for word in NEXT_HOP_WORDS if word.name in words]
 
 
 def _asked(floating_range: FloatingRange) -> Flow:
-    """Until an announcement is learned, packets go to the interface that declares the address, if any."""
+    """Return the flow that looks up the MAC address for a range of virtual IPs.
+
+    If an interface declares the address, packets go to that interface until the switch learns a MAC address.
+    """
     match: dict[Field | Bits, MatchValue] = {
         NETWORK: floating_range.tag,
         f.ETH_TYPE: _VERSIONS[floating_range.version].ethertype,
@@ -169,8 +183,8 @@ def source_flows(source: FloatingSource) -> Iterator[Flow]:
     }
     entity = f"networks/{source.tag}/{source.mac:x}"
     learned = cookie(Owner(source.owner.topology, entity), LEARNED_RULE)
-    noted, mark = _LEARNING[source.version], cookie(source.owner)
-    yield Template(GATEWAY, ANNOUNCED, match, noted, L2_LEARNING)(mark, learned=learned)
+    learn_actions, mark = _LEARNING[source.version], cookie(source.owner)
+    yield Template(GATEWAY, ANNOUNCED, match, learn_actions, L2_LEARNING)(mark, learned=learned)
     match[f.ETH_DST] = source.gateway
-    to_all = [*noted, set_field(f.ETH_DST, _BROADCAST)]
-    yield Template(GATEWAY, TO_GATEWAY, match, to_all, L2_LEARNING)(mark, learned=learned)
+    learn_and_broadcast = [*learn_actions, set_field(f.ETH_DST, _BROADCAST)]
+    yield Template(GATEWAY, TO_GATEWAY, match, learn_and_broadcast, L2_LEARNING)(mark, learned=learned)

@@ -1,9 +1,11 @@
-"""Next hops behind uplinks without a declared MAC: the daemon asks by ARP or ND, the switch learns.
+"""Resolve the MAC address of a next hop behind an uplink, if the topology does not declare that address.
 
-Tables next_hop, next_hop_learned and next_hop_known, on the uplink's bridge alone. Up to there a placeholder
-MAC stands for the router's, so no other bridge has to learn anything. The MAC in the router's ARP or ND is
-learned in two flows: a short-lived one, after which the daemon asks again, and a long-lived one, by which
-packets go on meanwhile, and without the daemon.
+The daemon sends an ARP request or a neighbour solicitation, and the switch learns from the reply. Only the
+uplink's bridge uses tables next_hop, next_hop_learned and next_hop_known. Packets reach that bridge with a
+placeholder MAC address, so no other bridge has to learn anything.
+
+The switch stores a learned address in two flows. After the short-lived flow expires, the daemon resolves the
+address again. The long-lived flow forwards packets in the meantime, even if the daemon is not running.
 """
 
 from __future__ import annotations
@@ -35,15 +37,21 @@ from vswitchctl.pipeline.tables import (
 )
 
 FRESH, KEPT = 30, 14400
-"""Seconds that a learned MAC is fresh (RFC 4861 section 10, REACHABLE_TIME), and that it is kept unused: the
-four hours of routers' ARP caches. A packet that uses one no longer fresh triggers a request."""
+"""The timeouts of a learned MAC address, in seconds.
+
+After `FRESH`, the next packet triggers a new request (REACHABLE_TIME in RFC 4861 section 10). An unused
+address is deleted after `KEPT`, which equals the four hours that routers use for their ARP caches.
+"""
 
 UNKNOWN, LONG_AGO, LATELY = 0, 1, 2
-"""Values of next_hop_mac, and priorities of learned flows."""
+"""The states of a learned MAC address in the register next_hop_mac: unknown, stale and fresh.
+
+The values also serve as the priorities of the learned flows.
+"""
 
 KNOWN = 100
 HEARD_NOTHING, HEARD_ASKING, HEARD_BY_US, HEARD = 123, 122, 121, 120
-"""Priorities of table gateway, above those for the gateway's own MAC."""
+"""The priorities in table gateway for ARP and ND from a next hop, above the gateway's own flows."""
 
 _WORDS = {4: 1, 6: 4}
 
@@ -69,26 +77,28 @@ _KNOWN = [
 
 
 def learn_mac(table: Table, *key: Spec, mac: f.Field, limit: int = 0) -> list[Action]:
-    """Learn a MAC from this field of the packet, in two flows: while it is fresh, and as long as it is used.
+    """Return the actions that learn a MAC address from the packet field `mac`.
 
-    `key` lists what else the flows match or load. `limit` is the maximum number of flows, or 0 for no limit.
+    The actions add two flows. The first flow expires after a fixed time, and the second flow stays while it
+    is in use. `key` lists what else the flows match or load. `limit` is the maximum number of flows, or 0 for
+    no limit.
     """
     return [
         learn(
             table,
-            priority=known,
-            hard_timeout=FRESH if known == LATELY else 0,
-            idle_timeout=KEPT if known == LONG_AGO else 0,
+            priority=state,
+            hard_timeout=FRESH if state == LATELY else 0,
+            idle_timeout=KEPT if state == LONG_AGO else 0,
             cookie=Var("learned"),
             limit=limit,
             specs=[
                 copy_spec(NETWORK, NETWORK),
                 *key,
                 load_spec(mac, f.ETH_DST),
-                load_spec(known, NEXT_HOP_MAC),
+                load_spec(state, NEXT_HOP_MAC),
             ],
         )
-        for known in (LATELY, LONG_AGO)
+        for state in (LATELY, LONG_AGO)
     ]
 
 
@@ -109,10 +119,13 @@ _ADVERTISEMENT: Match = {
 
 
 def _heard(match: Match, mac: f.Field) -> tuple[Template, Template]:
-    """Learn the MAC; frames to the gateway end here, all others continue."""
-    to_us: Match = {**match, f.ETH_DST: Var("gateway_mac")}
+    """Return two templates that learn a next hop's MAC address from ARP or neighbour discovery.
+
+    The first template consumes frames to the gateway. The second template forwards all other frames.
+    """
+    to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
     return (
-        Template(GATEWAY, HEARD_BY_US, to_us, _note(mac)),
+        Template(GATEWAY, HEARD_BY_US, to_gateway, _note(mac)),
         Template(GATEWAY, HEARD, match, _note(mac), goto=L2_LEARNING),
     )
 
@@ -122,27 +135,30 @@ _NO_TARGET = Template(GATEWAY, HEARD_NOTHING, {**_ADVERTISEMENT, f.ND_TLL: 0})
 
 
 def noting(hop: NextHop, asked: Template) -> Iterator[Flow]:
-    """Flows of table gateway that learn the next hop's MAC. asked: how the gateway answers ARP."""
-    mark, about = cookie(hop.owner), _about(hop)
+    """Yield the flows of table gateway that learn the next hop's MAC address.
+
+    `asked` is the template that replies to the next hop's ARP requests.
+    """
+    mark, variables = cookie(hop.owner), _about(hop)
     address, gateway_mac = hop.gateway
-    _, for_all = _HEARD[hop.version]
+    _, learn_and_forward = _HEARD[hop.version]
     yield reply_flow(hop)
-    yield for_all(mark, **about)
+    yield learn_and_forward(mark, **variables)
     if hop.version == 6:
         yield _NO_TARGET(mark, port=hop.ofport, network=hop.tag, address=hop.address)
     else:
-        yield asked(mark, **about, gateway_mac=gateway_mac, gateway=address)
+        yield asked(mark, **variables, gateway_mac=gateway_mac, gateway=address)
 
 
 def noting_outer(hop: NextHop, asked: Template, address: int, mark: int) -> Flow:
-    """As `noting`, from the next hop's ARP requests for another address of ours."""
+    """Return the flow that learns a next hop's MAC address from its ARP requests for a NAT address."""
     return asked(mark, **_about(hop), gateway_mac=hop.gateway[1], gateway=address)
 
 
 def reply_flow(hop: NextHop) -> Flow:
     """Return the flow of table gateway that receives the next hop's replies to the gateway."""
-    for_us, _ = _HEARD[hop.version]
-    return for_us(cookie(hop.owner), **_about(hop), gateway_mac=hop.gateway[1])
+    learn_from_reply, _ = _HEARD[hop.version]
+    return learn_from_reply(cookie(hop.owner), **_about(hop), gateway_mac=hop.gateway[1])
 
 
 def learned_cookie(hop: NextHop) -> int:
@@ -161,13 +177,16 @@ def _about(hop: NextHop) -> dict[str, int]:
 
 
 def noting_questions(answer: Sequence[Action]) -> Template:
-    """Learn a next hop's MAC from its own ARP request for the gateway, and answer that by `answer`."""
+    """Return the template that learns a next hop's MAC address from its ARP request for the gateway.
+
+    `answer` contains the actions that reply to the request.
+    """
     match: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("gateway")}
     return Template(GATEWAY, HEARD_ASKING, match, [*_note(f.ARP_SHA), *answer], goto=OUTPUT)
 
 
 def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[str, int]:
-    """Register name -> 32-bit word of an address, for the registers that hold it."""
+    """Split an IP address into 32-bit words, and return the words by register name."""
     words = bits[: _WORDS[version]]
     return {
         word.name: address >> 32 * (len(words) - 1 - index) & 0xFFFFFFFF for index, word in enumerate(words)
@@ -175,9 +194,10 @@ def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[st
 
 
 def ask(packet: PacketIn) -> Iterator[PacketOut]:
-    """Ask for the next hop's MAC (ARP or neighbour solicitation), from the gateway of its network.
+    """Send an ARP request or a neighbour solicitation for a next hop from the gateway of its network.
 
-    Out by the uplink that the next hop is behind; to the whole network where it is a floating address.
+    The request leaves through the next hop's uplink. A request for a virtual IP is flooded to the whole
+    network.
     """
     version = version_of(packet.data)
     if version is None:
@@ -194,7 +214,10 @@ def ask(packet: PacketIn) -> Iterator[PacketOut]:
 
 @dataclass(frozen=True)
 class NextHops:
-    """App: next hops without a declared MAC. A bridge without such uplinks costs no flow."""
+    """The app that resolves next hops without a declared MAC address.
+
+    The app adds flows only to a bridge whose uplink leads to such a next hop.
+    """
 
     name: str = "next_hop"
     tables: tuple[Table, ...] = (NEXT_HOP, NEXT_HOP_LEARNED, NEXT_HOP_KNOWN)
@@ -202,7 +225,7 @@ class NextHops:
     answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.NEXT_HOP: ask})
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
-        """Every flow of one bridge's next hops."""
+        """Yield the flows for the next hops of one bridge."""
         for template in _KNOWN if switch.next_hops else ():
             yield template(cookie(switch.owner))
         for hop in switch.next_hops:

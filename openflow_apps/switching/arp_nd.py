@@ -1,9 +1,11 @@
-"""ARP and ND suppression: the switch answers requests for declared addresses, or forwards them as unicast.
+"""ARP and ND suppression, which avoids flooding the requests for declared addresses.
 
-Tables arp_nd and nd_answer. Only requests of declared endpoints come here, and only those to a group address
-are changed: a unicast request probes whether one neighbour is reachable, which that neighbour alone can
-answer. A bridge answers for its own ports. Whether a machine on another bridge runs is unknown here, so the
-request goes to the MAC of that machine. Requests for undeclared addresses are flooded.
+Tables arp_nd and nd_answer handle only broadcast and multicast requests from declared endpoints. A unicast
+request is not changed, because it tests whether the neighbour itself is reachable.
+
+A bridge replies on behalf of the endpoints on its own ports. A bridge does not know whether an endpoint on
+another bridge is running, so it forwards the request to that endpoint as unicast. Requests for undeclared
+addresses are flooded.
 """
 
 from __future__ import annotations
@@ -54,21 +56,22 @@ from vswitchctl.pipeline.tables import ARP_ND, ND_ANSWER, NEXT, Table
 BROADCAST = 0xFFFFFFFFFFFF
 
 SOLICITED_OVERRIDE = 0x60000000
-"""Flags S and O of an advertisement, RFC 4861 section 4.4."""
+"""The Solicited and Override flags of a neighbour advertisement (RFC 4861 section 4.4)."""
 
 TARGET_LINK_LAYER = 2
-"""The option that names the target's MAC, RFC 4861 section 4.6.1."""
+"""The type of the ND option that contains the target's MAC address (RFC 4861 section 4.6.1)."""
 
 NOT_FOR_US, KNOWN, DEFAULT = 110, 100, 0
-"""Priorities: requests that all hosts must get, requests for declared addresses, everything else."""
+"""The flow priorities for requests that must be flooded, for declared addresses, and for other frames."""
 
 
 def advertisement_fields(flags: int) -> list[Action]:
-    """Set the flags of a neighbour advertisement and the type of its option, by way of a register.
+    """Return the actions that set the flags and the option type of a neighbour advertisement.
 
-    No Linux kernel can set these fields, and Open vSwitch refuses a flow that sets one to a constant where
-    the datapath cannot (check_actions in ofproto/ofproto-dpif.c, 3.1 to 4.0). A `move` is not refused:
-    ovs-vswitchd writes the fields itself, as it does those of ARP.
+    No Linux kernel can set these fields. Open vSwitch refuses a flow that writes a constant to a field that
+    the datapath cannot set (check_actions in ofproto/ofproto-dpif.c, versions 3.1 to 4.0). The actions
+    therefore copy the values from a register with `move`. ovs-vswitchd then writes the fields itself, as it
+    does for ARP.
     """
     return [
         load(SCRATCH, flags),
@@ -82,7 +85,7 @@ _REQUEST: Match = {ETH_TYPE: ETH_TYPE_ARP, ARP_OP: ARP_REQUEST}
 _ND: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6, ICMPV6_CODE: 0}
 _SOLICITATION: Match = {**_ND, ICMPV6_TYPE: ICMPV6_NS}
 
-# A gratuitous ARP announces the sender's address or looks for a duplicate (RFC 5227): flooded.
+# A gratuitous ARP is flooded, because it announces the sender's address or looks for a duplicate (RFC 5227).
 _OWN = Template(ARP_ND, NOT_FOR_US, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=NEXT)
 _ARP = Template(
     ARP_ND,
@@ -106,10 +109,10 @@ _ASK_ARP = Template(
     [set_field(ETH_DST, Var("mac"))],
     goto=NEXT,
 )
-# An ARP probe is flooded: any machine may have to answer it (RFC 5227 section 2.1.1).
+# An ARP probe is flooded, because any endpoint may have to reply to it (RFC 5227 section 2.1.1).
 _PROBE = Template(ARP_ND, NOT_FOR_US, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
-# The IPv6 destination stays the group (RFC 6085): hosts may answer a unicast solicitation without their MAC
-# (RFC 4861 section 4.4).
+# Only the destination MAC address becomes unicast (RFC 6085). If the IPv6 destination were unicast too, the
+# target could omit its MAC address from the reply (RFC 4861 section 4.4).
 _ASK_ND = Template(
     ARP_ND,
     KNOWN,
@@ -117,7 +120,8 @@ _ASK_ND = Template(
     [set_field(ETH_DST, Var("mac"))],
     goto=NEXT,
 )
-# Without a source option: duplicate address detection (RFC 4862 section 5.4.2), or no room for ours.
+# A solicitation without a source link-layer option is flooded. It may be duplicate address detection (RFC
+# 4862 section 5.4.2), and it has no room for the option that a reply needs.
 _NO_SOURCE = Template(ARP_ND, NOT_FOR_US, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,
@@ -133,7 +137,8 @@ _SOLICITED = Template(
     ],
     goto=ND_ANSWER,
 )
-# The target's option is a field of advertisements, and the frame is one only from this table on.
+# Setting nd_tll needs a second table. The field exists only in advertisements, and the frame was still a
+# solicitation when it matched in table arp_nd.
 _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(ETH_SRC, ND_TLL), in_port()])
 _PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 
@@ -143,10 +148,10 @@ _ASKS = {4: TemplateSet(_ASK_ARP), 6: TemplateSet(_ASK_ND)}
 
 
 def _known(address: KnownAddress) -> Iterator[Entry]:
-    tag, version, number, mac, ofport, owner = address
+    tag, version, ip, mac, ofport, owner = address
     if ofport is None:
-        return _ASKS[version].of(cookie(owner), tag, number, mac)
-    return _ANSWERS[version].of(cookie(owner), tag, number, mac, *((ofport,) if version == 4 else ()))
+        return _ASKS[version].of(cookie(owner), tag, ip, mac)
+    return _ANSWERS[version].of(cookie(owner), tag, ip, mac, *((ofport,) if version == 4 else ()))
 
 
 def _address_part(address: KnownAddress) -> Part:
@@ -166,20 +171,21 @@ def _shared(owner: Owner, is_request: bool, versions: frozenset[int]) -> Iterato
 
 @dataclass(frozen=True)
 class ArpNd:
-    """App: ARP and ND suppression. Not for addresses that several endpoints may use: they may move."""
+    """The app for ARP and ND suppression. It ignores addresses that can move between endpoints."""
 
     name: str = "arp-nd"
     tables: tuple[Table, ...] = (ARP_ND, ND_ANSWER)
     reads: tuple[str, ...] = ("owner", "ports", "addresses")
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
-        """The flows of one bridge; none where it has no endpoint that could ask."""
+        """Yield the ARP and ND suppression flows of one bridge. A bridge without endpoints needs no flows."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One for each address, and one that they share."""
+        """Yield one shared group of flows, and a group for each declared address."""
         has_endpoints = any(port.endpoint for port in switch.ports)
-        versions = frozenset(map(itemgetter(1), switch.addresses))  # of each `KnownAddress`, quickly
+        # Index 1 is the IP version of a `KnownAddress`. `itemgetter` is used for speed.
+        versions = frozenset(map(itemgetter(1), switch.addresses))
         yield Part("shared", (switch.owner, has_endpoints, versions), _shared)
         yield Parts(switch.addresses, _address_part)
 

@@ -1,6 +1,6 @@
-"""L2 switching: VLAN classification, lookup of declared MACs, flooding, and tagging on output.
+"""The layer 2 switching app, which classifies VLANs, looks up MAC addresses, floods and tags frames.
 
-Tables classify, l2_lookup, flood and output. A frame that no flow matches is dropped.
+The app fills tables classify, l2_lookup, flood and output. A frame that matches no flow is dropped.
 """
 
 from __future__ import annotations
@@ -56,18 +56,24 @@ from vswitchctl.pipeline.tables import (
 )
 
 KNOWN, FLOODED, UNKNOWN, DEFAULT = 100, 90, 10, 0
-"""The priorities of declared MACs, of broadcast and multicast, of unknown unicast, and of all other frames.
+"""The priorities of declared MACs, of broadcast and multicast, of unknown unicast, and of other frames.
 
-FLOODED + 1 is a further part of a flood; 2 more each is one for frames from an overlay.
+If flooding needs several flows, the continuation flows have the priority `FLOODED` + 1. The flooding flows
+for frames from an overlay add 2 to these priorities.
 """
 
 FLOOD_PORTS = 900
-"""Maximum number of ports in one flow of a flood: 40 to 72 bytes each, and a flow has 64 kB
-(ofp_header.length). Open vSwitch ends a packet's way after 4,096 resubmits (ofproto-dpif-xlate.c), the most
-that a flood can have."""
+"""The maximum number of ports to which one flow floods a frame.
+
+Each port needs 40 to 72 bytes, and a flow is limited to 64 kB (ofp_header.length). The whole flood is also
+limited, because Open vSwitch stops processing a packet after 4,096 resubmits (ofproto-dpif-xlate.c).
+"""
 
 COPIES_KEPT = 1 << 14
-"""Maximum number of cached copies: a flood is recompiled with every new port, mostly from the same ones."""
+"""The maximum number of cached actions that flood a frame to one port.
+
+Each new port recompiles its network's flooding flows, but most of their actions stay the same.
+"""
 
 
 _LOOKUP = TemplateSet(
@@ -106,10 +112,10 @@ _FLOOD_FOUND = Template(FLOOD, DEFAULT, {}, goto=NEXT)
 
 
 def _unknown(port: SwitchPort, learning: Collection[int]) -> tuple[int, ...]:
-    """Tags of the networks in which the port's unknown unicast is rate-limited before it is flooded."""
+    """Return the tags of the networks in which the port's unknown unicast traffic is rate-limited."""
     if port.limits is None or port.limits.unknown_unicast is None:
         return ()
-    return tuple(part.tag for part in port.memberships if part.tag in learning)
+    return tuple(membership.tag for membership in port.memberships if membership.tag in learning)
 
 
 def _of_port(port: SwitchPort, counted: Sequence[int]) -> Iterator[Entry]:
@@ -139,16 +145,20 @@ def _shared(owner: Owner) -> Iterator[Flow]:
 
 @dataclass(frozen=True, slots=True)
 class _Copies:
-    """What a flood needs to know of ports. ways: the table where a copy continues, if not output."""
+    """The properties of ports that affect flooding.
+
+    `ways` maps a port to the table that handles its copy of a frame. The default is table output. `limited`
+    contains the ports with inbound rate limits, and `rejecting` contains the ports with inbound reject rules.
+    """
 
     ways: Mapping[int, Table]
     limited: frozenset[int]
     rejecting: frozenset[int]
 
     def of(self, ports: Collection[int]) -> _Copies:
-        """The part that concerns these ports."""
-        ways = {port: self.ways[port] for port in ports if port in self.ways}
-        return _Copies(ways, self.limited.intersection(ports), self.rejecting.intersection(ports))
+        """Return the flooding properties of only the given ports."""
+        next_tables = {port: self.ways[port] for port in ports if port in self.ways}
+        return _Copies(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
 
 def _copies(ports: Sequence[SwitchPort]) -> _Copies:
@@ -160,7 +170,7 @@ def _copies(ports: Sequence[SwitchPort]) -> _Copies:
 
 
 def _way(port: SwitchPort) -> Table:
-    """The table where a flood's copy for the port continues."""
+    """Return the table that handles this port's copy of a flooded frame."""
     if port.acl is not None:
         return CT_TO
     return QOS_TO if port.limits is not None and port.limits.limits_to else OUTPUT
@@ -168,7 +178,10 @@ def _way(port: SwitchPort) -> Table:
 
 @lru_cache(maxsize=COPIES_KEPT)
 def _copy(port: int, by: Table, limited: bool) -> Action:
-    """One copy of a flood. limited: by a meter, on this bridge or the next."""
+    """Return the action that sends a copy of a flooded frame to one port.
+
+    `limited` is true if a meter on this bridge or the next bridge may drop the copy.
+    """
     if limited:
         return apart(load(OUT_PORT, port), resubmit(by))
     layout, sets = _copy_layout(by)
@@ -177,9 +190,9 @@ def _copy(port: int, by: Table, limited: bool) -> Action:
 
 @cache
 def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
-    """The actions of a copy with the port as a variable, and what they set."""
-    to = load(OUT_PORT, Var("port"))
-    return Layout((*to.parts, *resubmit(by).parts), ("port",)), to.sets
+    """Return the byte layout of the actions that flood to one port, and the fields that the actions set."""
+    load_port = load(OUT_PORT, Var("port"))
+    return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
 
 
 def _network(network: SwitchNetwork, copies: _Copies) -> Iterator[Flow]:
@@ -191,7 +204,11 @@ def _network(network: SwitchNetwork, copies: _Copies) -> Iterator[Flow]:
 
 
 def _floods(network: SwitchNetwork, to: tuple[int, ...], copies: _Copies, mesh: int) -> Iterator[Flow]:
-    """Split horizon: a frame from a member of a mesh goes to no other member, for these have it already."""
+    """Yield the flows that flood the frames of a network to the ports in `to`.
+
+    If `mesh` is not 0, the flows match only frames from that overlay. `to` then excludes the overlay's
+    tunnels, because the other hosts have already received the frame (split horizon).
+    """
     parts = range(0, max(len(to), 1), FLOOD_PORTS) if mesh else range(0, len(to), FLOOD_PORTS)
     for part, start in enumerate(parts):
         ports = to[start : start + FLOOD_PORTS]
@@ -211,7 +228,7 @@ def _floods(network: SwitchNetwork, to: tuple[int, ...], copies: _Copies, mesh: 
 
 
 def copies_to(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[PacketOut]:
-    """Send a frame to these ports of a network and no others, with the tags that it has there."""
+    """Send a frame to only the given ports of a network, with the VLAN tag that each port needs."""
     for start in range(0, len(ports), FLOOD_PORTS):
         copies = [_copy(port, OUTPUT, limited=False) for port in ports[start : start + FLOOD_PORTS]]
         yield PacketOut(frame, encoded(load(NETWORK, tag), *copies))
@@ -219,7 +236,7 @@ def copies_to(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[PacketOu
 
 @dataclass(frozen=True)
 class L2:
-    """App: L2 switching. Unknown unicast is flooded only where a network may have undeclared MACs."""
+    """The layer 2 switching app. It floods unknown unicast only in networks that allow undeclared MACs."""
 
     name: str = "l2"
     tables: tuple[Table, ...] = (CLASSIFY, BOND, L2_LOOKUP, FLOOD, OUTPUT)
@@ -235,11 +252,14 @@ class L2:
     )
 
     def compile(self, switch: Switch) -> Iterator[Entry]:
-        """Every flow of one bridge's switching."""
+        """Yield the switching flows of one bridge."""
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """One for each port, network and MAC: a new port changes its own flows and its floods."""
+        """Yield a group of flows for each port, network and MAC address.
+
+        A new port therefore recompiles only its own flows and the flooding flows of its networks.
+        """
         if switch.underlay is not None:
             yield Part("underlay", (switch.owner, switch.underlay), underlay_flows)
         if switch.bond:
@@ -258,7 +278,7 @@ class L2:
 
 
 def _port_part(port: SwitchPort) -> Part:
-    """A port without limits."""
+    """Return the group of flows for a port that has no rate limits."""
     return Part(("port", port.ofport), (port, ()), _of_port)
 
 
@@ -267,10 +287,10 @@ def _mac_part(known: KnownMac) -> Part:
 
 
 def _lookups(switch: Switch) -> Iterator[Part | Parts]:
-    """Parts of the lookup of MACs."""
+    """Yield the groups of flows that look up destination MAC addresses."""
     yield Parts(switch.macs, _mac_part)
-    for one in switch.sent_on:
-        yield Part(("sent on", one.tag, one.mac), (one,), _of_sent_on)
+    for migrating_vm in switch.sent_on:
+        yield Part(("sent on", migrating_vm.tag, migrating_vm.mac), (migrating_vm,), _of_sent_on)
     for hop in switch.next_hops:
         yield Part(("hop", hop.tag, hop.version, hop.address), (hop,), _of_hop)
 

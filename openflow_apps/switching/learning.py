@@ -1,15 +1,15 @@
-"""MAC learning (FDB) by the switch itself: undeclared MACs behind Linux bridges and uplinks.
+"""The flows with which the switch learns undeclared MAC addresses behind Linux bridges and uplinks.
 
-Tables l2_learning and l2_learned. A source is learned only from a port that is classified for it: an uplink,
-a Linux bridge, or a link of the network's broadcast tree. So learned entries point along the tree alone, and
-a frame that falls back to flooding half way cannot loop.
+Table l2_learning adds the entries to table l2_learned. The switch learns only on uplinks, on ports to Linux
+bridges, and on links of the network's broadcast tree. Learned entries therefore always follow the tree, and a
+frame cannot loop if a later bridge floods it.
 
-Duplicate MACs: where a declared MAC is attached, frames of another machine with the same MAC are noted in
-l2_learned, which is never asked for a declared MAC: `macs` and `doctor` find them there
-(`features/port_security/duplicate_macs.py`).
+If another system uses the MAC address of a declared endpoint, the endpoint's bridge records the duplicate in
+l2_learned. The record does not affect forwarding, because declared addresses are never looked up in that
+table. The commands `macs` and `doctor` report the duplicates (`features/port_security/duplicate_macs.py`).
 
-Open vSwitch limits learned flows by cookie, so each port and network has one of its own: a flood of invented
-sources fills the share of its ingress port, and MACs learned elsewhere stay.
+Open vSwitch limits learned flows by cookie, so each pair of a port and a network has its own cookie. A flood
+of forged source addresses exhausts only the limit of its ingress port, and does not affect other ports.
 """
 
 from __future__ import annotations
@@ -30,17 +30,22 @@ from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
 INVALID, DUPLICATE, KNOWN, UNKNOWN, DEFAULT = 120, 110, 100, 10, 0
-"""Priorities: invalid sources, declared ones behind a second port, declared ones, others, the rest."""
+"""The flow priorities in table l2_learning.
+
+From highest to lowest, the flows match invalid source addresses, duplicates of declared addresses, declared
+addresses, addresses to learn, and all other frames.
+"""
 
 ONE_AT_A_TIME = 2
-"""Limit for a single learned flow: Open vSwitch counts the one that it replaces, too."""
+"""The learn limit that allows one flow. It is 2, because Open vSwitch also counts the replaced flow."""
 
 _GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
 _KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: Var("mac")}, goto=NEXT)
 _LEARN_SOURCE = learn(
     L2_LEARNED,
     priority=UNKNOWN,
-    # Frames from a MAC restart its ageing, frames to it do not: IEEE 802.1Q 8.8.3.
+    # Use a hard timeout, because only frames from a MAC address restart its ageing (IEEE 802.1Q section
+    # 8.8.3).
     hard_timeout=Var("ageing"),
     cookie=Var("learned"),
     limit=Var("limit"),
@@ -64,59 +69,63 @@ _NOTHING_TO_LEARN = Template(L2_LEARNING, DEFAULT, {}, goto=NEXT)
 
 
 def learned_cookie(port: SwitchPort, part: Membership) -> int:
-    """The cookie of flows learned behind a port in one of its networks."""
+    """Return the cookie of the flows that the switch learns on one port in one network."""
     return cookie(Owner(port.owner.topology, f"{port.owner.entity}/{part.tag}"), LEARNED_RULE)
 
 
 def rarp_announcement(mac: int) -> bytes:
-    """A RARP request for its own address (RFC 903), which no host answers: QEMU sends the same."""
+    """Return a RARP request (RFC 903) that announces a MAC address.
+
+    QEMU sends the same frame, and no system replies to it.
+    """
     return frames.rarp_request(mac.to_bytes(6))
 
 
 def announcement(mac: int, tag: int, port: int) -> PacketOut:
-    """A RARP announcement to a whole network that this MAC is behind this port, as after a live migration.
+    """Return a RARP broadcast that announces a MAC address on a port, for example after a live migration.
 
-    It bypasses the ACLs of its port, which let no such frame out.
+    The frame bypasses the port's ACLs, which would drop it.
     """
     return continue_in(L2_LEARNING, rarp_announcement(mac), {NETWORK: tag, LEARN: 1}, in_port=port)
 
 
 @dataclass(frozen=True)
 class Learning:
-    """App: MAC learning. Declared MACs are never learned, whichever port they come from."""
+    """The MAC learning app. Learning never changes the port of a declared MAC address."""
 
     name: str = "learning"
     tables: tuple[Table, ...] = (L2_LEARNING, L2_LEARNED)
     reads: tuple[str, ...] = ("owner", "macs", "networks", "ports")
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
-        """The flows that learn; learned flows are added by the switch itself."""
+        """Yield the flows with learn actions. The switch itself adds the learned flows."""
         if switch.networks:
             mark = cookie(switch.owner)
             yield _GROUP_SOURCE(mark)
             yield _NOTHING_TO_LEARN(mark)
         ageing = {network.tag: network.ageing for network in switch.networks}
         for port in switch.ports:
-            for part in port.memberships:
-                if part.learn:
+            for membership in port.memberships:
+                if membership.learn:
                     yield _LEARN(
                         cookie(port.owner),
-                        network=part.tag,
+                        network=membership.tag,
                         port=port.ofport,
-                        ageing=ageing[part.tag],
-                        limit=part.limit,
-                        learned=learned_cookie(port, part),
+                        ageing=ageing[membership.tag],
+                        limit=membership.limit,
+                        learned=learned_cookie(port, membership),
                     )
         learning = {network.tag for network in switch.networks if network.learns}
         for network in switch.networks:
-            if network.learns and network.gateway is not None:  # on every bridge at once, so behind no port
+            # Never learn the gateway's MAC address, because the gateway exists on every bridge.
+            if network.learns and network.gateway is not None:
                 yield _KNOWN_SOURCE(cookie(network.owner), network=network.tag, mac=network.gateway)
         attached = {
-            (port.ofport, part.tag)
+            (port.ofport, membership.tag)
             for port in switch.ports
             if port.endpoint
-            for part in port.memberships
-            if not part.learn
+            for membership in port.memberships
+            if not membership.learn
         }
         for entry in switch.macs:
             if entry.tag in learning:

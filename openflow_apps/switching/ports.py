@@ -55,7 +55,7 @@ from vswitchctl.pipeline.tables import (
 )
 
 NOTED, KNOWN, DEFAULT = 110, 100, 0
-"""The priorities of BPDUs and frames with two tags, of the other frames of a port, and of the rest."""
+"""The flow priorities for BPDUs and double-tagged frames, for a port's other frames, and for the default."""
 
 
 def _classify(tagged: bool, learn: bool, flood: bool, goto: Table, tunnel: bool = False) -> Template:
@@ -85,8 +85,9 @@ _CLASSIFY_RETURNED = Template(
     {IN_PORT: Var("far"), VLAN_VID: 0},
     [push_vlan(), set_vlan(Var("vid")), output(Var("device"))],
 )
-# By default Open vSwitch knows one tag of a frame (vlan-limit in ovs-vswitchd.conf.db(5)). A second one is
-# its type then, and would lead into another VLAN wherever the frame leaves without a tag of ours.
+# Drop double-tagged frames. By default, Open vSwitch parses only one VLAN tag (vlan-limit in
+# ovs-vswitchd.conf.db(5)), and reports the second tag as the Ethertype. If the frame left through an untagged
+# port, the second tag would move it into another VLAN.
 _TAGGED_TWICE = [Template(CLASSIFY, NOTED, {IN_PORT: Var("port"), ETH_TYPE: tag}) for tag in ETH_TYPES_VLAN]
 
 _BPDU: dict[Field | Bits, MatchValue] = {IN_PORT: Var("port"), VLAN_VID: 0, ETH_DST: BRIDGE_GROUP}
@@ -121,7 +122,7 @@ _INTO_SERVICE = Template(
 _OUTPUT_UNTAGGED = Template(
     OUTPUT, KNOWN, {NETWORK: Var("network"), OUT_PORT: Var("port")}, [output(Var("port"))]
 )
-# The tag is pushed for this port alone: a flood continues with the untagged frame.
+# Remove the VLAN tag again after the output, because flooding continues with the untagged frame.
 _OUTPUT_TAGGED = Template(
     OUTPUT,
     KNOWN,
@@ -141,13 +142,19 @@ _OUTPUT_LAN = Template(OUTPUT, KNOWN, {NETWORK: Var("network"), OUT_PORT: Var("p
 
 @cache
 def _member(tagged: bool, learn: bool, flood: bool, after: Table) -> TemplateSet:
-    """What a port of a network receives and is sent. after: the table where what it receives continues."""
-    sent = _OUTPUT_LAN if after is LAN_FROM else _OUTPUT_TAGGED if tagged else _OUTPUT_UNTAGGED
-    return TemplateSet(_classify(tagged, learn, flood, after), sent)
+    """Return the ingress and output templates for a port in one network.
+
+    `after` is the table to which frames from the port go next.
+    """
+    output_template = _OUTPUT_LAN if after is LAN_FROM else _OUTPUT_TAGGED if tagged else _OUTPUT_UNTAGGED
+    return TemplateSet(_classify(tagged, learn, flood, after), output_template)
 
 
 def _after_classify(port: SwitchPort) -> Table:
-    """Port security and ARP suppression are for endpoints; frames from links had them at ingress."""
+    """Return the table that follows table classify for frames from this port.
+
+    Frames from links skip port security and ARP suppression, because their ingress bridge has applied both.
+    """
     if port.security is not None:
         return PORT_SECURITY
     if port.endpoint:
@@ -156,48 +163,64 @@ def _after_classify(port: SwitchPort) -> Table:
 
 
 def _handed_over(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow]:
-    """Between the port with tagged frames and the VLAN interface's own: through its patch, without a tag."""
+    """Yield the flows that connect a VLAN interface's patch port to its parent device.
+
+    The frames are tagged on the parent device and untagged on the patch port.
+    """
     mark, vid = cookie(port.owner), VID_PRESENT | vlan.vid
     yield _CLASSIFY_TAGGED(mark, device=vlan.device, vid=vid, far=vlan.far)
     yield _CLASSIFY_RETURNED(mark, far=vlan.far, vid=vid, device=vlan.device)
-    yield from (shape(mark, port=port.ofport) for shape in _TAGGED_TWICE)
+    yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
 
 
 def _bpdus(port: SwitchPort) -> Flow:
-    """Note the BPDUs of an uplink. They have no tag, so a trunk passes none on."""
+    """Return the flow that records BPDUs from an uplink.
+
+    BPDUs are untagged, so the flow forwards them only if the uplink carries an untagged network.
+    """
     mark, learned = cookie(port.owner), cookie(port.owner, LEARNED_RULE)
-    untagged = next((part for part in port.memberships if part.vid is None), None)
+    untagged = next((membership for membership in port.memberships if membership.vid is None), None)
     if untagged is None:
         return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)
-    shape = _CLASSIFY_BPDU[untagged.learn, _after_classify(port)]
-    return shape(mark, port=port.ofport, learned=learned, network=untagged.tag)
+    template = _CLASSIFY_BPDU[untagged.learn, _after_classify(port)]
+    return template(mark, port=port.ofport, learned=learned, network=untagged.tag)
 
 
 def port_flows(port: SwitchPort) -> Iterator[Entry]:
     if port.vlan is not None:
         yield from _handed_over(port, port.vlan)
     mark = cookie(port.owner)
-    after = _after_classify(port)
+    next_table = _after_classify(port)
     if port.native is not None:
         yield _CLASSIFY_UNDERLAY(mark, port=port.ofport)
     elif port.outside:
         yield _bpdus(port)
-        if any(part.vid is not None for part in port.memberships):
-            yield from (shape(mark, port=port.ofport) for shape in _TAGGED_TWICE)
-    for part in port.memberships:
-        if part.vni is not None:
-            yield _CLASSIFY_TUNNEL[part.learn, part.flood](
-                mark, port=port.ofport, vid=0, network=part.tag, vni=part.vni, mesh=part.mesh
+        if any(membership.vid is not None for membership in port.memberships):
+            yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
+    for membership in port.memberships:
+        if membership.vni is not None:
+            yield _CLASSIFY_TUNNEL[membership.learn, membership.flood](
+                mark,
+                port=port.ofport,
+                vid=0,
+                network=membership.tag,
+                vni=membership.vni,
+                mesh=membership.mesh,
             )
-            yield _OUTPUT_TUNNEL(mark, network=part.tag, port=port.ofport, vni=part.vni)
+            yield _OUTPUT_TUNNEL(mark, network=membership.tag, port=port.ofport, vni=membership.vni)
             continue
-        if part.mesh == SERVICE:
-            yield _FROM_SERVICE(mark, port=port.ofport, network=part.tag)
-            yield _INTO_SERVICE(mark, port=port.ofport, network=part.tag)
+        if membership.mesh == SERVICE:
+            yield _FROM_SERVICE(mark, port=port.ofport, network=membership.tag)
+            yield _INTO_SERVICE(mark, port=port.ofport, network=membership.tag)
             continue
-        templates = _member(part.vid is not None, part.learn, part.flood, LAN_FROM if part.gateway else after)
-        vid = 0 if part.vid is None else VID_PRESENT | part.vid
-        yield from templates.of(mark, port.ofport, vid, part.tag)
+        templates = _member(
+            membership.vid is not None,
+            membership.learn,
+            membership.flood,
+            LAN_FROM if membership.gateway else next_table,
+        )
+        vid = 0 if membership.vid is None else VID_PRESENT | membership.vid
+        yield from templates.of(mark, port.ofport, vid, membership.tag)
 
 
 def underlay_flows(owner: Owner, underlay: Underlay) -> Iterator[Flow]:
@@ -206,6 +229,9 @@ def underlay_flows(owner: Owner, underlay: Underlay) -> Iterator[Flow]:
 
 
 def bond_flows(owner: Owner) -> Iterator[Flow]:
-    """Only the NORMAL action asks the bond which member sends, and drops what a backup receives."""
+    """Yield the flows that forward all frames of a bond's bridge with the NORMAL action.
+
+    Only that action selects the bond member for output and drops frames that arrive on a backup member.
+    """
     yield _CLASSIFY_BOND(cookie(owner))
     yield _BOND(cookie(owner))
