@@ -1,1 +1,1 @@
-"""OpenFlow tables and registers, encoder and decoder; `PIPELINE.md` describes them."""
+"""The OpenFlow tables and registers, and the encoder and decoder for flows. See `PIPELINE.md`."""

@@ -1,6 +1,7 @@
-"""Actions as bytes: OpenFlow 1.4.1 section 7.2.5 and the Nicira extensions of ovs-actions(7).
+"""Encode the actions of OpenFlow 1.4.1 section 7.2.5 and the Nicira extensions of ovs-actions(7).
 
-Where OVS knows two encodings of an action, the one it dumps back unchanged is taken.
+If an action has two encodings, this module uses the encoding that Open vSwitch returns unchanged in a flow
+dump.
 """
 
 from __future__ import annotations
@@ -60,14 +61,14 @@ __all__ = [
 ]
 
 NICIRA = 0x00002320
-"""NX_VENDOR_ID."""
+"""The experimenter ID of the Nicira extensions (NX_VENDOR_ID)."""
 
 OFPP_MAX = 0xFFFFFF00
 OFPP_IN_PORT, OFPP_NORMAL, OFPP_LOCAL = 0xFFFFFFF8, 0xFFFFFFFA, 0xFFFFFFFE
-"""OpenFlow 1.4.1 section 7.2.1."""
+"""The reserved port numbers of OpenFlow 1.4.1 section 7.2.1."""
 
 VID_PRESENT = 0x1000
-"""OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8."""
+"""The bit that shows that a frame has a VLAN tag (OFPVID_PRESENT, OpenFlow 1.4.1 section 7.2.3.8)."""
 
 _OUTPUT, _PUSH_VLAN, _POP_VLAN, _SET_QUEUE, _DEC_TTL, _SET_FIELD, _EXPERIMENTER = (
     0,
@@ -80,35 +81,42 @@ _OUTPUT, _PUSH_VLAN, _POP_VLAN, _SET_QUEUE, _DEC_TTL, _SET_FIELD, _EXPERIMENTER 
 )
 _MOVE, _LOAD, _RESUBMIT_TABLE, _OUTPUT_REG, _LEARN, _CONJUNCTION, _CT, _LEARN2 = 6, 7, 14, 15, 16, 34, 35, 45
 _OUTPUT_TRUNC, _CONTROLLER, _CLONE, _CT_CLEAR, _NAT, _CHECK_PKT_LARGER = 39, 37, 42, 43, 36, 49
-"""ofp_action_type, and Nicira subtypes of the experimenter action."""
+"""The standard action types (ofp_action_type), followed by the subtypes of the Nicira actions."""
 
 _DELETE_LEARNED = 2
-"""NX_LEARN_F_DELETE_LEARNED: learned flows are deleted with the flow that learned them."""
+"""The flag NX_LEARN_F_DELETE_LEARNED, which deletes learned flows with the flow that learned them."""
 
 _USERDATA = 3
-"""NXAC2PT_USERDATA, a property of NXAST_CONTROLLER2: ofp-actions.c."""
+"""The type of the userdata property of the action NXAST_CONTROLLER2 (NXAC2PT_USERDATA in ofp-actions.c)."""
 
 _NAT_IPV4, _NAT_IPV6, _NAT_PORT = 1, 4, 16
-"""NX_NAT_RANGE_IPV4_MIN, NX_NAT_RANGE_IPV6_MIN, NX_NAT_RANGE_PROTO_MIN."""
+"""The flags that show that a NAT action contains an IPv4 address, an IPv6 address or a port.
+
+Open vSwitch calls the flags NX_NAT_RANGE_IPV4_MIN, NX_NAT_RANGE_IPV6_MIN and NX_NAT_RANGE_PROTO_MIN.
+"""
 
 _NAT_IPV4_LAST = 2
-"""NX_NAT_RANGE_IPV4_MAX."""
+"""The flag that shows that a NAT action contains the end of an IPv4 range (NX_NAT_RANGE_IPV4_MAX)."""
 
 _NAT_PERSISTENT = 4
-"""NX_NAT_F_PERSISTENT: a host keeps its address of the range, whatever its connections lead to."""
+"""The flag NX_NAT_F_PERSISTENT, which gives a client the same NAT address for all destinations."""
 
 _CT_COMMIT, _CT_FORCE = 1, 2
-"""NX_CT_F_COMMIT, NX_CT_F_FORCE."""
+"""The flags of the ct action (NX_CT_F_COMMIT and NX_CT_F_FORCE)."""
 
 _NO_RECIRCULATION = 0xFF
-"""NX_CT_RECIRC_NONE."""
+"""The table number for a ct action that does not recirculate the packet (NX_CT_RECIRC_NONE)."""
 
 Target = Field | Bits
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One action. sets: names the table must allow it to set. goes_to: the table that it continues in."""
+    """An encoded OpenFlow action.
+
+    `sets` names the fields that the action writes, which its table must allow. `goes_to` is the table to
+    which the action sends the packet.
+    """
 
     name: str
     parts: tuple[Part, ...]
@@ -117,17 +125,17 @@ class Action:
 
 
 def encoded(*actions: Action) -> bytes:
-    """Actions without variables, as a message holds them."""
+    """Return the wire format of a list of actions. The actions must not contain template variables."""
     return b"".join(part for action in actions for part in action.parts if isinstance(part, bytes))
 
 
 def size(parts: Sequence[Part]) -> int:
-    """Bytes the parts take."""
+    """Return the total size of the encoded parts in bytes."""
     return sum(len(part) if isinstance(part, bytes) else part.size for part in parts)
 
 
 def pad(parts: Sequence[Part]) -> tuple[Part, ...]:
-    """Parts filled up to a multiple of 8 bytes, as every action and instruction is."""
+    """Pad the parts to a multiple of 8 bytes, as OpenFlow requires for actions and instructions."""
     return (*parts, bytes(-size(parts) % 8))
 
 
@@ -149,14 +157,17 @@ def _nicira(subtype: int, *body: Part) -> tuple[Part, ...]:
 
 
 def _bits(target: Target) -> tuple[Field, int, int]:
-    """(field, offset, width): a whole field is all its bits; of a tag, actions see 12."""
+    """Return the field, the bit offset and the width that an action reads or writes.
+
+    A whole field has its full width, except that actions see only 12 bits of vlan_vid.
+    """
     if isinstance(target, Bits):
         return target.field, target.offset, target.width
     return target, 0, 12 if target is VLAN_VID else target.bits
 
 
 def load(bits: Bits, value: int | Var) -> Action:
-    """Load a value into bits of a register, or of a connection inside of `ct`."""
+    """Load a value into register bits. Inside a `ct` action, the target can be ct_mark or ct_label."""
     ofs_nbits = _u16(bits.offset << 6 | bits.width - 1)
     loaded = number(8, value, limit=(1 << bits.width) - 1)
     return Action(
@@ -165,14 +176,17 @@ def load(bits: Bits, value: int | Var) -> Action:
 
 
 def set_field(field: Field, value: int | Var, *, base: int = 0) -> Action:
-    """Set a whole field of the packet. `base` holds bits that are set whatever the value."""
+    """Set a whole field of the packet to the bitwise OR of `value` and `base`."""
     header = _u32(field.header)
     content = number(field.length, value, limit=field.full, base=base)
     return Action("set_field", _action(_SET_FIELD, header, *content), frozenset({field.name}))
 
 
 def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
-    """Copy bits. n_bits: by default the narrower of the two. Raises InternalError where they do not fit."""
+    """Copy `n_bits` bits from `src` to `dst`.
+
+    The default is the width of the narrower field. Raises InternalError if either field is too narrow.
+    """
     (from_field, from_offset, from_width), (to_field, to_offset, to_width) = _bits(src), _bits(dst)
     width = min(from_width, to_width) if n_bits is None else n_bits
     if width > min(from_width, to_width):
@@ -185,51 +199,54 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
 
 
 def output(port: int | Var) -> Action:
-    """Send to a port by number."""
+    """Send the packet to the port with this OpenFlow number."""
     return Action(
         "output", _action(_OUTPUT, *number(4, port, limit=0xFFFFFFFF), bytes(8)), frozenset({"output"})
     )
 
 
 def in_port() -> Action:
-    """Send back to the port it came from, which `output` never does."""
+    """Send the packet back through its ingress port, which a normal output action would skip."""
     return output(OFPP_IN_PORT)
 
 
 def output_reg(bits: Bits) -> Action:
-    """Send to the port with the number that the bits hold."""
+    """Send the packet to the port whose number is in the given register bits."""
     body = _u16(bits.offset << 6 | bits.width - 1) + _u32(bits.field.action_header) + bytes(8)
     return Action("output_reg", _nicira(_OUTPUT_REG, body), frozenset({"output"}))
 
 
 def push_vlan() -> Action:
-    """Push an empty 802.1Q tag (TPID 0x8100); `set_vlan` numbers it."""
+    """Push an empty 802.1Q tag (TPID 0x8100). Use `set_vlan` to set the VLAN ID."""
     return Action("push_vlan", _action(_PUSH_VLAN, _u16(0x8100)), frozenset({VLAN_VID.name}))
 
 
 def pop_vlan() -> Action:
-    """Pop the outer tag."""
+    """Remove the outer VLAN tag."""
     return Action("pop_vlan", _action(_POP_VLAN), frozenset({VLAN_VID.name}))
 
 
 def set_vlan(vid: int | Var) -> Action:
-    """Set the VLAN ID of the outer tag. OFPVID_PRESENT is set whether the value holds it or not."""
+    """Set the VLAN ID of the outer tag. The bit OFPVID_PRESENT is always added to `vid`."""
     return set_field(VLAN_VID, vid if isinstance(vid, Var) else vid | VID_PRESENT, base=VID_PRESENT)
 
 
 def set_queue(queue: int | Var) -> Action:
-    """Select the port's queue for later outputs."""
+    """Select the queue that the following output actions use."""
     return Action("set_queue", _action(_SET_QUEUE, *number(4, queue, limit=0xFFFFFFFF)), frozenset({"queue"}))
 
 
 def resubmit(table: Table) -> Action:
-    """Look up in another table, then go on here with what it set."""
+    """Process the packet in another table, and then continue with the remaining actions of this flow."""
     body = _u16(OFPP_IN_PORT & 0xFFFF) + bytes([table.id]) + bytes(3)
     return Action("resubmit", _nicira(_RESUBMIT_TABLE, body), goes_to=table)
 
 
 def conjunction(conj_id: int | Var, clause: int, clauses: int) -> Action:
-    """Clause `clause` (1..n) of `clauses` (2..64) of a conjunctive match, ovs-fields(7)."""
+    """Return the action that marks a flow as one clause of a conjunctive match. See ovs-fields(7).
+
+    `clauses` is the total number of clauses (2 to 64), and `clause` counts from 1.
+    """
     if not (2 <= clauses <= 64 and 1 <= clause <= clauses):
         raise InternalError(
             f"conjunction clause {clause} of {clauses} is invalid: a conjunction has 2 to 64 clauses, "
@@ -250,11 +267,12 @@ def ct(
     helper: int = 0,
     translate: Action | None = None,
 ) -> Action:
-    """Send through conntrack in a zone; with `table`, continue there with ct_state set.
+    """Send the packet through conntrack in a zone.
 
-    force: a reply begins the connection anew, as if it opened it. execute: what to set in the connection that
-    is committed (its mark or label). helper: 21 or 69, where conntrack is to follow FTP or TFTP.
-    translate: `nat`, of new connections if it names an address; all others keep their translation.
+    If `table` is given, the packet continues in that table with ct_state set. With `force`, a reply packet
+    creates the connection again in its own direction. `execute` sets the mark or label of the committed
+    connection. `helper` is 21 for the FTP helper, or 69 for the TFTP helper. `translate` is a NAT action. Its
+    address applies only to new connections, and existing connections keep their translation.
     """
     if (execute or force or helper) and not commit:
         raise InternalError(
@@ -264,42 +282,50 @@ def ct(
         source: tuple[Part, ...] = (_u32(zone.field.action_header), _u16(zone.offset << 6 | zone.width - 1))
     else:
         source = (_u32(0), *number(2, zone, limit=0xFFFF))
-    after = bytes([_NO_RECIRCULATION if table is None else table.id])
+    next_table = bytes([_NO_RECIRCULATION if table is None else table.id])
     inner = [part for action in (*([translate] if translate else []), *execute) for part in action.parts]
     flags = (_CT_COMMIT if commit else 0) | (_CT_FORCE if force else 0)
-    parts = _nicira(_CT, _u16(flags), *source, after, bytes(3), _u16(helper), *inner)
+    parts = _nicira(_CT, _u16(flags), *source, next_table, bytes(3), _u16(helper), *inner)
     return Action("ct", parts, frozenset({"ct"}).union(*(action.sets for action in execute)), table)
 
 
 def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> Action:
-    """NAT, the first action within `ct`: rewrite the packet's 'src' or 'dst'. port: None where none is."""
-    octets, present = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
+    """Return a NAT action, which must be the first action inside `ct`.
+
+    `end` is 'src' for source NAT or 'dst' for destination NAT. If `port` is None, the action specifies no
+    port.
+    """
+    length, present = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
     flags = _u16({"src": 1, "dst": 2}[end], present | (0 if port is None else _NAT_PORT))
-    ported = () if port is None else number(2, port, limit=0xFFFF)
+    port_parts = () if port is None else number(2, port, limit=0xFFFF)
     return Action(
-        "nat", _nicira(_NAT, bytes(2), flags, *number(octets, address, limit=(1 << 8 * octets) - 1), *ported)
+        "nat",
+        _nicira(_NAT, bytes(2), flags, *number(length, address, limit=(1 << 8 * length) - 1), *port_parts),
     )
 
 
 def translate_as_before() -> Action:
-    """NAT without an address, within `ct`: what the connection has already, or nothing."""
+    """Return a NAT action for `ct` that applies only the connection's existing translation."""
     return Action("nat", _nicira(_NAT, bytes(2), _u16(0, 0)))
 
 
 def nat_pool(first: int | Var, last: int | Var) -> Action:
-    """NAT of the source to an IPv4 address of a pool."""
+    """Return a source NAT action that selects an IPv4 address between `first` and `last`."""
     flags = _u16(1 | _NAT_PERSISTENT, _NAT_IPV4 | _NAT_IPV4_LAST)
-    addresses = (part for one in (first, last) for part in number(4, one, limit=0xFFFFFFFF))
+    addresses = (part for address in (first, last) for part in number(4, address, limit=0xFFFFFFFF))
     return Action("nat", _nicira(_NAT, bytes(2), flags, *addresses))
 
 
 def dec_ttl() -> Action:
-    """Decrement the TTL or hop limit. A packet that has none left ends here."""
+    """Decrement the TTL or hop limit. The switch drops a packet whose TTL expires."""
     return Action("dec_ttl", _action(_DEC_TTL), frozenset({"nw_ttl"}))
 
 
 def check_pkt_larger(length: int | Var, into: Bits) -> Action:
-    """Load 1 into one bit where the frame is longer, counted from its Ethernet header and without a tag."""
+    """Set the bit `into` if the frame is longer than `length` bytes.
+
+    The length includes the Ethernet header and excludes a VLAN tag.
+    """
     if into.width != 1:
         raise InternalError(
             f"check_pkt_larger needs a result field of one bit, but field '{into.name}' has {into.width} bits"
@@ -309,16 +335,16 @@ def check_pkt_larger(length: int | Var, into: Bits) -> Action:
 
 
 def ct_clear() -> Action:
-    """Clear the connection state, where a packet is turned into another one."""
+    """Clear the packet's conntrack state, for example before a request is rewritten into a reply."""
     return Action("ct_clear", _nicira(_CT_CLEAR), frozenset({"ct_clear"}))
 
 
 _CONTROLLER_METER = 5
-"""NXAC2PT_METER_ID in lib/ofp-actions.c of Open vSwitch."""
+"""The type of the controller action's meter property (NXAC2PT_METER_ID in lib/ofp-actions.c)."""
 
 
 def controller(userdata: bytes, meter: int = 0) -> Action:
-    """Packet-in: a copy of the whole packet to the controller, with `userdata` for the reason.
+    """Send a copy of the whole packet to the controller. `userdata` identifies the reason.
 
     Open vSwitch limits the copies by `meter` before they leave the datapath. If `meter` is 0 or does not
     exist, Open vSwitch uses the bridge's meter for controllers (ofproto_fix_controller_action, ofproto.c).
@@ -330,39 +356,45 @@ def controller(userdata: bytes, meter: int = 0) -> Action:
 
 
 OFPP_TABLE = 0xFFF9
-"""OpenFlow 1.0's 16-bit number of the flow table itself, which Nicira actions keep to."""
+"""The reserved port number for the flow table. Nicira actions use the 16-bit numbers of OpenFlow 1.0."""
 
 _APART = _nicira(_OUTPUT_TRUNC, _u16(OFPP_TABLE), _u32(14))
-"""output(port=table,max_len=14): does nothing. Open vSwitch makes a clone in the datapath only where one of
-its actions cannot be undone (reversible_actions in ofproto-dpif-xlate.c), and there it sees no meter behind a
-resubmit; a truncated output is such an action, and to this port nothing is sent."""
+"""The action output(port=table,max_len=14), which sends nothing but forces a clone in the datapath.
+
+Open vSwitch creates a datapath clone only if the clone contains an irreversible action (reversible_actions in
+ofproto-dpif-xlate.c). That check overlooks a meter behind a resubmit, but treats a truncated output as
+irreversible.
+"""
 
 
 def clone(*actions: Action) -> Action:
     """Apply actions to a copy of the packet."""
     inner = [part for action in actions for part in action.parts]
     sets = frozenset[str]().union(*(action.sets for action in actions))
-    after = next((action.goes_to for action in actions if action.goes_to is not None), None)
-    return Action("clone", _nicira(_CLONE, bytes(6), *inner), sets, after)
+    next_table = next((action.goes_to for action in actions if action.goes_to is not None), None)
+    return Action("clone", _nicira(_CLONE, bytes(6), *inner), sets, next_table)
 
 
 def apart(*actions: Action) -> Action:
-    """Apply actions to a copy of the packet, so that a meter which drops the copy ends nothing else.
+    """Apply actions to a copy of the packet, so that a meter can drop only that copy.
 
-    In the datapath a meter ends the list of actions it stands in: without this, one port of a flood that is
-    over its limit would cut off all ports after it.
+    When a meter drops a packet, the datapath skips the rest of the action list. Without the copy, one port
+    over its rate limit would stop a flooded frame from reaching all later ports.
     """
     return clone(Action("output", _APART), *actions)
 
 
 def drop() -> Action:
-    """No action: marks in a list of actions that the packet ends here."""
+    """Return an empty action, which shows the reader that a flow drops the packet."""
     return Action("drop", ())
 
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """One part of a learned flow. matches / sets: the name that the learned flow matches or sets."""
+    """One match or action that a learn action puts into the learned flow.
+
+    `matches` names the field that the learned flow matches, and `sets` names the field that it writes.
+    """
 
     parts: tuple[Part, ...]
     matches: str | None = None
@@ -370,15 +402,18 @@ class Spec:
 
 
 _FROM_VALUE, _TO_LOAD, _TO_OUTPUT = 1 << 13, 1 << 11, 2 << 11
-"""flow_mod_spec header bits, ovs-actions(7): immediate source, load or output as destination."""
+"""The header bits of a learn action's flow_mod_spec. See ovs-actions(7).
+
+The bits select a constant as the source, a load as the destination, and an output as the destination.
+"""
 
 
 def _spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
     field, offset, width = _bits(dst)
     target = _u32(field.action_header) + _u16(offset)
     if isinstance(src, int | Var):
-        octets = -(-width // 16) * 2
-        return (_u16(width | kind | _FROM_VALUE), *number(octets, src, limit=(1 << width) - 1), target)
+        length = -(-width // 16) * 2
+        return (_u16(width | kind | _FROM_VALUE), *number(length, src, limit=(1 << width) - 1), target)
     from_field, from_offset, from_width = _bits(src)
     if from_width != width:
         raise InternalError(
@@ -389,17 +424,17 @@ def _spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
 
 
 def copy_spec(src: Target | int | Var, dst: Target) -> Spec:
-    """The learned flow matches in `dst` what this packet holds in `src` (or a value)."""
+    """Make the learned flow match `dst` against `src`, which is a constant or a field of this packet."""
     return Spec(_spec(src, dst, 0), matches=dst.name)
 
 
 def load_spec(src: Target | int | Var, dst: Target) -> Spec:
-    """The learned flow loads into `dst` what this packet holds in `src` (or a value)."""
+    """Make the learned flow set `dst` to `src`, which is a constant or a field of this packet."""
     return Spec(_spec(src, dst, _TO_LOAD), sets=dst.name)
 
 
 def output_spec(src: Target) -> Spec:
-    """The learned flow sends to the port with the number that this packet holds in `src`."""
+    """Make the learned flow output to the port whose number is in this packet's field `src`."""
     field, offset, width = _bits(src)
     return Spec((_u16(width | _TO_OUTPUT) + _u32(field.action_header) + _u16(offset),), sets="output")
 
@@ -426,9 +461,10 @@ def learn(
     limit: int | Var = 0,
     delete_learned: bool = True,
 ) -> Action:
-    """Make the switch add a flow to `table`. Timeouts in seconds. limit: most flows of that cookie, 0: any.
+    """Return a learn action, which makes the switch add a flow to `table`.
 
-    Raises InternalError where the table does not allow what is learned.
+    The timeouts are in seconds. `limit` is the maximum number of flows with this cookie, or 0 for no limit.
+    Raises InternalError if the table does not allow the learned flow.
     """
     if not table.learned:
         raise InternalError(
@@ -448,6 +484,12 @@ def learn(
 
 
 def names(actions: Sequence[Action]) -> tuple[str, ...]:
-    """Variables of the actions, in order of appearance."""
-    names_in_order = (t.var for a in actions for p in a.parts if isinstance(p, Number) for t in p.terms)
+    """Return the names of the template variables in the actions, in order of appearance."""
+    names_in_order = (
+        term.var
+        for action in actions
+        for part in action.parts
+        if isinstance(part, Number)
+        for term in part.terms
+    )
     return tuple(dict.fromkeys(names_in_order))

@@ -17,11 +17,14 @@ __all__ = ["APP_GROUP", "App", "MeterApp", "Part", "PartedApp", "Parts", "Readin
 APP_GROUP = "vswitchctl.apps"
 
 _installed_tables: dict[int, Table] = {}
-"""`load_apps` records the tables, so a running daemon never loads an app that was installed later."""
+"""The tables that `load_apps` found. With this cache, a running daemon ignores apps installed later."""
 
 
 class App(Protocol):
-    """One feature. `compile` is pure and yields every flow of its tables for one bridge, in any order."""
+    """A plugin that compiles the flows of one network feature.
+
+    `compile` yields all flows of the app for one bridge, in any order. It must be a pure function.
+    """
 
     @property
     def name(self) -> str: ...
@@ -34,15 +37,16 @@ class App(Protocol):
 
 @runtime_checkable
 class MeterApp(Protocol):
-    """An app with flows that use meters. `meters` is pure and yields every one of them for one bridge."""
+    """An app whose flows use meters. `meters` is a pure function that yields the meters of one bridge."""
 
     def meters(self, switch: Switch) -> Iterator[Meter]: ...
 
 
 class Part(NamedTuple):
-    """Flows that change together: `make(*inputs)` gives them, and only those inputs decide about them.
+    """A group of flows that is compiled and cached as a unit.
 
-    name: tells the parts of an app apart; the same name is the same part in the next compile.
+    `make(*inputs)` returns the flows, and must depend only on `inputs`. `name` is unique within the app, and
+    identifies the group from one compilation to the next.
     """
 
     name: Hashable
@@ -51,9 +55,10 @@ class Part(NamedTuple):
 
 
 class Parts(NamedTuple):
-    """A part for each of many items: `part(item)` gives it, and nothing else decides about it.
+    """A list of items, such as ports, that each have their own group of flows.
 
-    Only items that were not among the last ones are looked at, by their identity.
+    `part(item)` returns the group, and must depend only on the item. The compiler skips an item if the
+    identical object was in the previous compilation.
     """
 
     items: Sequence[Any]
@@ -61,19 +66,19 @@ class Parts(NamedTuple):
 
 
 def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
-    """Each part by itself."""
-    for one in parts:
-        if isinstance(one, Parts):
-            yield from map(one.part, one.items)
+    """Yield each `Part`, and expand each `Parts` collection into one `Part` for each item."""
+    for group in parts:
+        if isinstance(group, Parts):
+            yield from map(group.part, group.items)
         else:
-            yield one
+            yield group
 
 
 @runtime_checkable
 class ReadingApp(App, Protocol):
     """An app that declares which attributes of `Switch` it reads.
 
-    While they are the same, its flows are reused.
+    The compiler reuses the app's flows while these attributes do not change.
     """
 
     @property
@@ -88,7 +93,7 @@ class PartedApp(ReadingApp, Protocol):
 
 
 def load_apps() -> tuple[App, ...]:
-    """Load every app of the entry-point group `vswitchctl.apps`, built-in ones included, by name.
+    """Load all built-in and third-party apps of the entry-point group `vswitchctl.apps`, sorted by name.
 
     An entry point refers to an app or to a list of apps. Raises InternalError if no app is installed, or if
     the tables of two apps conflict.
@@ -106,10 +111,10 @@ def load_apps() -> tuple[App, ...]:
     owners: dict[int, str] = {}
     for app in apps:
         for table in app.tables:
-            other = owners.setdefault(table.id, app.name)
-            if other != app.name:
+            owner = owners.setdefault(table.id, app.name)
+            if owner != app.name:
                 raise InternalError(
-                    f"table '{table.name}' belongs to both app '{other}' and app '{app.name}'"
+                    f"table '{table.name}' belongs to both app '{owner}' and app '{app.name}'"
                 )
     _installed_tables.update(collect_tables(apps))
     return tuple(apps)
@@ -124,11 +129,11 @@ def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
     for app in apps:
         if any(table.stage for table in app.tables):
             for table in app.tables:
-                for other in tables.values():
-                    if other != table and (other.name == table.name or other.id == table.id):
+                for existing in tables.values():
+                    if existing != table and (existing.name == table.name or existing.id == table.id):
                         raise InternalError(
                             f"app '{app.name}' cannot add table {table.id} '{table.name}', because table "
-                            f"{other.id} '{other.name}' has the same name or number"
+                            f"{existing.id} '{existing.name}' has the same name or number"
                         )
                 tables[table.id] = table
     return dict(sorted(tables.items()))

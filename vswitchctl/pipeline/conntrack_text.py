@@ -1,8 +1,10 @@
-"""Parse `dpctl/dump-conntrack`: ovs-vswitchd(8) and lib/ct-dpif.c of Open vSwitch. Pure.
+"""Parse the output of `dpctl/dump-conntrack`. See ovs-vswitchd(8) and lib/ct-dpif.c of Open vSwitch.
 
-The text is untrusted: known keys are checked to the last character. Unknown ones are skipped, so that other
-versions may print more. In a live migration, ten thousand lines of a port are parsed while its VM is paused:
-so the usual form is matched at once, and what many lines have in common is parsed once.
+The text is untrusted, so the values of known keys are validated completely. Unknown keys are skipped, because
+other versions may print more keys.
+
+A live migration may parse ten thousand lines for one port while the VM is paused. For speed, one regular
+expression matches the most common format, and text that many lines share is parsed only once.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ _REST = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
 _LINE = re.compile(rf"([a-z0-9]{{1,16}}),orig=\(([^()]*)\),reply=\(([^()]*)\){_REST}")
 _SIDE = r"\(src=([0-9a-f.:]+),dst=([0-9a-f.:]+),sport=([0-9]{1,5}),dport=([0-9]{1,5})\)"
 _USUAL = re.compile(rf"(tcp|udp),orig={_SIDE},reply={_SIDE}(.*)")
-"""With ports, without counters."""
+"""The most common format of a conntrack entry, which has TCP or UDP ports and no counters."""
 
 _PAIRS = re.compile(_REST)
 _PAIR = re.compile(r",(\w+)=(\([^()]*\)|[^,()]*)")
@@ -26,27 +28,42 @@ _STATE = re.compile(r"[A-Z][A-Z0-9_]{0,31}")
 _PORT, _OCTET, _ZONE, _WORD, _COUNT, _LABELS = 0xFFFF, 0xFF, 0xFFFF, 2**32 - 1, 2**64 - 1, 2**128 - 1
 
 _Rest = tuple[int, int | None, int, int, str]
-"""The fields of a Connection from `zone` on."""
+"""The zone, timeout, mark, labels and state of a connection."""
 
 
 def parse_connections(text: str, protocol: str = "") -> Iterator[Connection]:
-    """Parse every entry of a dump, or of one protocol, one by one. Raises ValueError at an invalid line."""
+    """Parse the entries of a conntrack dump lazily, optionally for only one protocol.
+
+    The iterator raises ValueError when it reaches an invalid line.
+    """
     start = f"{protocol}," if protocol else ""
     return (parse_connection(line) for line in text.splitlines() if line and line.startswith(start))
 
 
 def parse_connection(line: str) -> Connection:
-    """Parse one conntrack entry. Raises ValueError where the line is none."""
+    """Parse one conntrack entry. Raises ValueError if the line is invalid."""
     usual = _USUAL.fullmatch(line)
     if usual is not None:
-        protocol, source, destination, port, to, *reply, rest = usual.groups()
-        a, b, p, q = canonical(source), canonical(destination), int(port), int(to)
-        c, d, r, s = b, a, q, p
-        if reply != [destination, source, to, port]:  # translated
-            c, d, r, s = canonical(reply[0]), canonical(reply[1]), int(reply[2]), int(reply[3])
-        if p > _PORT or q > _PORT or r > _PORT or s > _PORT:
-            raise ValueError(f"port {max(p, q, r, s)} is above the maximum of {_PORT}")
-        return Connection(protocol, Ends(a, b, p, q), Ends(c, d, r, s), *_rest(rest))
+        protocol, source, destination, sport_text, dport_text, *reply, rest = usual.groups()
+        src, dst, sport, dport = canonical(source), canonical(destination), int(sport_text), int(dport_text)
+        reply_src, reply_dst, reply_sport, reply_dport = dst, src, dport, sport
+        if reply != [destination, source, dport_text, sport_text]:  # The connection uses NAT.
+            reply_src, reply_dst, reply_sport, reply_dport = (
+                canonical(reply[0]),
+                canonical(reply[1]),
+                int(reply[2]),
+                int(reply[3]),
+            )
+        if sport > _PORT or dport > _PORT or reply_sport > _PORT or reply_dport > _PORT:
+            raise ValueError(
+                f"port {max(sport, dport, reply_sport, reply_dport)} is above the maximum of {_PORT}"
+            )
+        return Connection(
+            protocol,
+            Ends(src, dst, sport, dport),
+            Ends(reply_src, reply_dst, reply_sport, reply_dport),
+            *_rest(rest),
+        )
     match = _LINE.fullmatch(line)
     if match is None:
         raise ValueError(f"cannot parse this line as a conntrack entry: {line[:200]!r}")
@@ -84,7 +101,10 @@ def _ends(text: str) -> Ends:
 
 
 def _number(values: Mapping[str, str], name: str, maximum: int) -> int:
-    """A decimal or 0x number; 0 where it is not there. Raises ValueError."""
+    """Parse the decimal or hexadecimal value of a field, or return 0 if the field is missing.
+
+    Raises ValueError if the value is not a number or exceeds `maximum`.
+    """
     text = values.get(name, "0")
     if not re.fullmatch(r"0x[0-9a-f]{1,32}|[0-9]{1,20}", text):
         raise ValueError(f"the value {text[:60]!r} of conntrack field '{name}' is not a number")
@@ -95,7 +115,11 @@ def _number(values: Mapping[str, str], name: str, maximum: int) -> int:
 
 
 def _state(protoinfo: str) -> str:
-    """'ESTABLISHED'; of two that differ, as a userspace datapath keeps them, both with a slash."""
+    """Return the state of a connection, such as 'ESTABLISHED'.
+
+    The userspace datapath keeps a state for each direction. If the two states differ, they are joined with a
+    slash.
+    """
     if not protoinfo:
         return ""
     values = dict(pair.partition("=")[::2] for pair in protoinfo[1:-1].split(","))

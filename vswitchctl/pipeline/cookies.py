@@ -1,7 +1,7 @@
-"""The cookie of a flow names the entity and rule it came from.
+"""Flow cookies, which identify the topology object (the owner) and the rule that a flow was compiled from.
 
-64 bits: 0x76 ('v') | 40 bits of BLAKE2b (RFC 7693) of the owner's text | 16 bits of rule. The rule of an ACL
-is its place there, which stays when others are inserted before it (`model.rule_places`).
+A cookie has 64 bits: the byte 0x76 ('v'), a 40-bit BLAKE2b hash (RFC 7693) of the owner's name, and a 16-bit
+rule number. An ACL rule keeps this number when other rules are inserted before it (`intent/rule_places.py`).
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ MASK = 0xFF << 56
 RULE_BITS = 16
 
 LEARNED_RULE = 0xFFFF
-"""The rule number of flows that the switch makes itself by `learn`: ours, but never desired nor stale."""
+"""The rule number in the cookies of flows that the switch adds with a learn action.
+
+These flows belong to vswitchctl, but the daemon neither installs them nor deletes them as stale.
+"""
 
 
 def _hashed(owner: Owner) -> int:
@@ -50,11 +53,14 @@ def _hashed(owner: Owner) -> int:
 
 
 _base = lru_cache(maxsize=65536)(_hashed)
-"""Of owners that have flows, which many entities do not."""
+"""The cached hashes of the topology objects that own flows. Many objects own no flows and need no entry."""
 
 
 def cookie(owner: Owner, rule: int = 0) -> int:
-    """The cookie of an owner's rule. Raises InternalError where the number exceeds 16 bits."""
+    """Return the flow cookie for an owner and a rule number.
+
+    Raises InternalError if the rule number does not fit into 16 bits.
+    """
     if rule >> RULE_BITS:
         raise InternalError(
             f"cannot build a flow cookie for the object '{owner.text}': rule number {rule} does not fit "
@@ -72,12 +78,12 @@ def rule_number(value: int) -> int:
 
 
 def without_rule(value: int) -> int:
-    """The cookie of the owner alone: the key of `DesiredState.cookies`."""
+    """Return a cookie with its rule number set to 0. The result is a key of `DesiredState.cookies`."""
     return value >> RULE_BITS << RULE_BITS
 
 
 def beginning(owner: Owner) -> bytes:
-    """The first bytes of the cookies of all flows of an owner, as a `FlowValue` has them."""
+    """Return the cookie bytes with which every `FlowValue` of this owner begins."""
     return cookie(owner).to_bytes(8, "big")[: -RULE_BITS // 8]
 
 
@@ -86,7 +92,7 @@ def is_learned(value: int) -> bool:
 
 
 class AclCookie(NamedTuple):
-    """A rule of an ACL, by its number there from 1, and the cookie of its flows."""
+    """An ACL rule and the cookie of its flows. `number` is the rule's position in the ACL, starting at 1."""
 
     acl: str
     number: int
@@ -95,7 +101,7 @@ class AclCookie(NamedTuple):
 
 
 def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
-    """Every rule of every ACL, in the order of the file."""
+    """Yield every ACL rule with its cookie, in the order of the topology file."""
     for name, rules in topology.acls.items():
         owner = Owner(topology.name, f"acls/{name}")
         for number, (rule, place) in enumerate(
@@ -105,7 +111,11 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
 
 
 def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
-    """Cookie without its rule -> owner, of every entity; and cookie -> 'acls/NAME/NUMBER' of every rule."""
+    """Return a map from flow cookies to the objects of a topology.
+
+    The key of an object is its cookie with rule number 0. Each ACL rule also has an entry, which maps its
+    full cookie to 'acls/NAME/NUMBER'.
+    """
     owners = (Owner(topology.name, entity) for entity in entities(topology))
     rules = {
         rule.cookie: Owner(topology.name, f"acls/{rule.acl}/{rule.number}")
@@ -115,9 +125,10 @@ def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
 
 
 def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None:
-    """(owner, number of its rule or 0), or None where the cookie is not ours or its owner is gone.
+    """Return the owner and the rule number that a cookie identifies.
 
-    owners: as `owners_of` gives them.
+    `owners` is the result of `owners_of`. The rule number is 0 if the flow belongs to no rule. Return None if
+    vswitchctl did not create the cookie or if the owner no longer exists.
     """
     owner = owners.get(without_rule(value)) if is_ours(value) else None
     if owner is None:
@@ -127,5 +138,8 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
 
 
 def shown_rule(owner: Owner | None, rule: int) -> int:
-    """The number of a rule as views have it: of a router that in its list of the file."""
+    """Return the rule number that is shown to users.
+
+    For a router, the result is the position of the route or NAT rule in its list in the topology file.
+    """
     return place_in_list(rule) if owner is not None and owner.entity.startswith("routers/") else rule

@@ -1,7 +1,7 @@
-"""Parse megaflows and ports as ovs-vswitchd 3.1 prints them: ovs-vswitchd(8) and ovs-dpctl(8). Pure.
+"""Parse megaflows and datapath ports as ovs-vswitchd 3.1 prints them (ovs-vswitchd(8), ovs-dpctl(8)).
 
-Strict: a line of another form is skipped. Only numbers and words of Open vSwitch are matched, for ports are
-dumped by their numbers.
+The parser is strict, and skips lines in any other format. Flows are dumped with port numbers instead of
+names, so a flow contains only numbers and Open vSwitch keywords.
 """
 
 from __future__ import annotations
@@ -16,8 +16,11 @@ _FLOW = re.compile(
     r"(?: flags:[A-Za-z.|]+,)?(?: offloaded:\w+,)?(?: dp:\w+,)? actions:(.+?)(?:, dp-extra-info:.*)?"
 )
 _UNNAMED = re.compile(r",key\d+\((?:[0-9a-f]{2}[ /]?)*\)")
-"""A key of the kernel that ovs-vswitchd has no name for, and does not take back (format_generic_odp_key in
-lib/odp-util.c). Linux 5.18 and later have one for the extension headers of IPv6: `key32(00 00/00 00)`."""
+"""Matches a kernel flow key that ovs-vswitchd prints without a name and does not accept as input.
+
+See format_generic_odp_key in lib/odp-util.c. For example, Linux 5.18 and later report IPv6 extension headers
+as `key32(00 00/00 00)`.
+"""
 
 _IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
 _ZONE = re.compile(r"ct_zone\((0x[0-9a-f]+|\d+)")
@@ -25,10 +28,17 @@ _QUIET = re.compile(
     r"drop|ct_clear|pop_vlan|push_vlan\(.*\)|set\(.*\)|meter\(\d+\)|trunc\(\d+\)|ct(?:\(.*\))?|sample\(.*userspace.*\)"
     r"|userspace\(.*\bcontroller\(.*\)"
 )
-"""Actions that forward nothing: a packet with these alone is dropped, punted to the daemon or not."""
+"""Matches the datapath actions that do not forward a packet.
+
+A packet with only such actions counts as dropped, even if the daemon receives a copy.
+"""
 
 _MEASURE = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
-"""Two branches, by packet length. That of long packets ends with a punt, so that of short ones decides."""
+"""Matches the datapath action that branches on the packet length.
+
+Oversized packets always go to the daemon, so the branch for short packets decides whether the flow counts as
+a drop.
+"""
 
 _DATAPATH = re.compile(r"(netdev|system)@ovs-\1:")
 _CURRENT = re.compile(r"\s+flows\s+: \(current (\d+)\)")
@@ -49,15 +59,19 @@ _HEADERS = {
         for part in ("type", "code")
     },
 }  # fmt: skip
-"""Group and part of a datapath's flow -> the header's names in Open vSwitch's traces."""
+"""Maps a protocol and a field of a datapath flow to the field's names in `ofproto/trace`."""
 
 
 Ports = Mapping[tuple[str, int], tuple[str, str, int]]
-"""(kind of datapath, its port) -> (bridge, device, OpenFlow port)."""
+"""Maps a datapath type and a datapath port number to the bridge, the device and the OpenFlow port."""
 
 
 class Megaflow(NamedTuple):
-    """A flow of the datapath. key: as `ofproto/trace` takes it. port: of the datapath. zone: of conntrack."""
+    """A flow in the datapath.
+
+    `key` is the match in the format that `ofproto/trace` accepts. `port` is the datapath's number of the
+    ingress port, and `zone` is the conntrack zone.
+    """
 
     ufid: str
     key: str
@@ -68,17 +82,17 @@ class Megaflow(NamedTuple):
 
     @property
     def resumed(self) -> bool:
-        """Whether its packets came through conntrack before."""
+        """Check whether the flow matches packets that were recirculated after conntrack."""
         return "recirc_id(0)" not in self.key
 
     @property
     def drops(self) -> bool:
-        """Whether packets that match it are dropped."""
+        """Check whether the flow drops its packets."""
         return _drop(self.actions)
 
 
 def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
-    """The flows of `dpctl/dump-flows -m --no-names`; lines of another form are passed over."""
+    """Parse the output of `dpctl/dump-flows -m --no-names`, and skip lines in an unknown format."""
     for line in lines:
         match = _FLOW.fullmatch(_UNNAMED.sub("", line))
         port = _IN_PORT.search(match[2]) if match else None
@@ -90,9 +104,9 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
 
 def _drop(actions: str) -> bool:
     for action in _apart(actions):
-        if measure := _MEASURE.fullmatch(action):
-            *_, short = _apart(measure[1])
-            if not _drop(short.removeprefix("le(").removesuffix(")")):
+        if length_check := _MEASURE.fullmatch(action):
+            *_, short_branch = _apart(length_check[1])
+            if not _drop(short_branch.removeprefix("le(").removesuffix(")")):
                 return False
         elif not _QUIET.fullmatch(action):
             return False
@@ -111,7 +125,7 @@ def _apart(actions: str) -> Iterator[str]:
 
 
 def wildcarded(key: str) -> frozenset[str]:
-    """Headers that a megaflow does not match, as traces name them."""
+    """Return the header fields that a megaflow wildcards, with the names that `ofproto/trace` uses."""
     return frozenset(
         header
         for group, parts in _GROUP.findall(key)
@@ -122,10 +136,10 @@ def wildcarded(key: str) -> frozenset[str]:
 
 
 def partly_masked(key: str) -> dict[str, str]:
-    """Headers that a megaflow matches in part -> their mask, of an address the prefix length.
+    """Return the mask of each header field that a megaflow matches only partly.
 
-    The kernel's datapath prints zeroes for the other bits, so no packet need have had that very value. '' for
-    an address mask that is no prefix.
+    The kernel datapath prints zeroes for the wildcarded bits, so the printed value may not belong to a real
+    packet. The mask of an IP address is returned as a prefix length, or as '' if the mask is not a prefix.
     """
     return {
         header: _mask_text(mask)
@@ -150,26 +164,26 @@ def _is_zero(mask: str) -> bool:
 
 
 def parse_sizes(text: str) -> dict[str, int]:
-    """'netdev' and 'system' -> number of megaflows, of `upcall/show`."""
+    """Parse `upcall/show`, and return the number of megaflows by datapath type ('netdev' or 'system')."""
     sizes: dict[str, int] = {}
-    kind = ""
+    datapath = ""
     for line in text.splitlines():
         if match := _DATAPATH.fullmatch(line):
-            kind = match[1]
-        elif kind and (current := _CURRENT.match(line)):
-            sizes[kind] = int(current[1])
+            datapath = match[1]
+        elif datapath and (current := _CURRENT.match(line)):
+            sizes[datapath] = int(current[1])
     return sizes
 
 
 def parse_ports(text: str) -> Ports:
-    """The datapath's ports, of `dpif/show`."""
+    """Parse the datapath ports from the output of `dpif/show`."""
     ports: dict[tuple[str, int], tuple[str, str, int]] = {}
-    kind = bridge = ""
+    datapath = bridge = ""
     for line in text.splitlines():
         if match := re.match(r"(netdev|system)@ovs-\1: ", line):
-            kind = match[1]
+            datapath = match[1]
         elif match := _BRIDGE.fullmatch(line):
             bridge = match[1]
-        elif kind and bridge and (match := _PORT.fullmatch(line)):
-            ports[kind, int(match[3])] = bridge, match[1], int(match[2])
+        elif datapath and bridge and (match := _PORT.fullmatch(line)):
+            ports[datapath, int(match[3])] = bridge, match[1], int(match[2])
     return ports

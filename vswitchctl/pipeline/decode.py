@@ -1,6 +1,7 @@
-"""Decode a flow's bytes to text that ovs-ofctl accepts; hex for what the encoder never emits.
+"""Decode the bytes of a flow into text that ovs-ofctl accepts.
 
-Input from a switch is untrusted: nothing here raises on it.
+Fields and actions that the encoder never produces are shown in hexadecimal. Input from a switch is untrusted,
+and malformed input must not raise an exception.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _APPLY_ACTIONS, _GOTO_TABLE, _METER = 4, 1, 6
 
 @dataclass(frozen=True, slots=True)
 class DecodedFlow:
-    """A flow as text. table_name: the table's name, its number where we have no such table."""
+    """A flow in text form. `table_name` is the table's number if the pipeline has no such table."""
 
     table_name: str
     priority: int
@@ -38,7 +39,7 @@ class DecodedFlow:
 
 
 def describe(flow: Flow) -> DecodedFlow:
-    """Any flow, ours or not, as text."""
+    """Decode a flow into text, even if another program installed the flow."""
     key, value = flow
     number = key[0] if key else 0
     table = find_table(number)
@@ -54,7 +55,7 @@ def describe(flow: Flow) -> DecodedFlow:
 
 
 def ofctl_text(flow: Flow) -> str:
-    """A line for `ovs-ofctl add-flows`."""
+    """Format a flow as an input line for `ovs-ofctl add-flows`."""
     decoded = describe(flow)
     match = f",{decoded.match_text}" if decoded.match_text else ""
     timeouts = "".join(
@@ -73,8 +74,8 @@ def _match(data: bytes) -> Iterator[str]:
         field = BY_HEADER.get(header & ~0x1FF)
         masked = bool(header & HAS_MASK)
         start = 4 if field is None else 4 + len(field.experimenter)
-        wanted = 0 if field is None else field.length * (1 + masked)
-        if field is None or len(data) < end or end != start + wanted:
+        expected_length = 0 if field is None else field.length * (1 + masked)
+        if field is None or len(data) < end or end != start + expected_length:
             yield f"oxm:0x{data[: max(end, 4)].hex()}"
         else:
             value = int.from_bytes(data[start : start + field.length], "big")

@@ -1,4 +1,4 @@
-"""Actions' bytes as text in the form of ovs-actions(7)."""
+"""Decode OpenFlow actions into the text syntax of ovs-actions(7)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from vswitchctl.pipeline.fields import BY_HEADER, IN_PORT, Field
 
 
 def actions_text(data: bytes) -> str:
-    """A list of actions, separated by commas; hex for those we never send. Raises nothing."""
+    """Decode a list of actions into comma-separated text.
+
+    An unknown or incomplete action is shown in hexadecimal instead of raising an exception.
+    """
     texts: list[str] = []
     while data:
         length = int.from_bytes(data[2:4], "big")
@@ -35,13 +38,14 @@ def _action(action: bytes, complete: bool) -> str:
 
 
 def _field(header: int) -> Field:
-    """The field of a header. Raises KeyError where the pipeline has no such field."""
+    """Return the field for an OXM header. Raises KeyError if the pipeline has no such field."""
     return BY_HEADER[header & ~0x1FF]
 
 
 def _subfield(header: int, offset: int, width: int) -> str:
     field = _field(header)
-    name = "in_port_oxm" if field is IN_PORT else field.name  # ovs-ofctl's in_port has 16 bits
+    # In ovs-ofctl, in_port has only 16 bits, and the 32-bit field is called in_port_oxm.
+    name = "in_port_oxm" if field is IN_PORT else field.name
     if offset == 0 and width == field.length * 8:
         return f"{name}[]"
     return f"{name}[{offset}]" if width == 1 else f"{name}[{offset}..{offset + width - 1}]"
@@ -101,21 +105,24 @@ def _conjunction(action: bytes) -> str:
 
 
 _NAT_SUBTYPE = b"\x00\x24"
-"""NXAST_NAT, which stands first within `ct`."""
+"""The subtype of the NAT action (NXAST_NAT), which is the first action inside a `ct` action."""
 
 
 def _nat(action: bytes) -> str:
-    """As ovs-ofctl writes it. Of ranges that are present: addresses of IPv4 or IPv6, then ports."""
+    """Decode a NAT action into the syntax of ovs-ofctl.
+
+    The action contains an optional range of IPv4 or IPv6 addresses, followed by an optional range of ports.
+    """
     flags, present = unpack_from(">HH", action, 12)
-    at, found = 16, list[int | str]()
-    for bit, octets in ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2)):
+    offset, bounds = 16, list[int | str]()
+    for bit, length in ((1, 4), (2, 4), (4, 16), (8, 16), (16, 2), (32, 2)):
         if present & bit:
-            value, at = action[at : at + octets], at + octets
-            found.append(int.from_bytes(value) if octets == 2 else str(ip_address(value)))
+            value, offset = action[offset : offset + length], offset + length
+            bounds.append(int.from_bytes(value) if length == 2 else str(ip_address(value)))
     if not flags & 3:
         return "nat"
-    addresses = "-".join(one for one in found if isinstance(one, str))
-    ports = "-".join(str(one) for one in found if isinstance(one, int))
+    addresses = "-".join(bound for bound in bounds if isinstance(bound, str))
+    ports = "-".join(str(bound) for bound in bounds if isinstance(bound, int))
     addresses = f"[{addresses}]" if ports and ":" in addresses else addresses
     text = f"{'src' if flags & 1 else 'dst'}={addresses}{':' if ports else ''}{ports}"
     return f"nat({text}{',persistent' if flags & 4 else ''})"
@@ -141,7 +148,7 @@ def _ct(action: bytes) -> str:
 
 
 def _controller(action: bytes) -> str:
-    """Raises KeyError on properties that we never send."""
+    """Decode a controller action. Raises KeyError if it has a property that the encoder never produces."""
     kind, length = unpack_from(">HH", action, 16)
     if kind != 3 or not 4 <= length <= len(action) - 16:
         raise KeyError(kind)
@@ -153,8 +160,8 @@ def _controller(action: bytes) -> str:
 
 
 def _output_trunc(action: bytes) -> str:
-    port, longest = unpack_from(">HI", action, 10)
-    return f"output(port={'TABLE' if port == OFPP_TABLE else port},max_len={longest})"
+    port, max_length = unpack_from(">HI", action, 10)
+    return f"output(port={'TABLE' if port == OFPP_TABLE else port},max_len={max_length})"
 
 
 def _clone(action: bytes) -> str:
@@ -185,13 +192,16 @@ def _learn2(action: bytes) -> str:
 
 
 def _specs(action: bytes, offset: int) -> Iterator[str]:
-    """flow_mod_specs up to the padding. Raises StructError or KeyError where they are cut off or unknown."""
+    """Decode the flow_mod_spec entries of a learn action, up to the padding.
+
+    Raises StructError if an entry is truncated, and KeyError if its field is unknown.
+    """
     while offset + 2 <= len(action) and (header := unpack_from(">H", action, offset)[0]):
         width, kind, immediate = header & 0x7FF, header >> 11 & 3, header >> 13 & 1
         offset += 2
         if immediate:
-            octets = -(-width // 16) * 2
-            src, offset = hex(int.from_bytes(action[offset : offset + octets], "big")), offset + octets
+            length = -(-width // 16) * 2
+            src, offset = hex(int.from_bytes(action[offset : offset + length], "big")), offset + length
         else:
             src, offset = _part(action, offset, width), offset + 6
         if kind == 2:
@@ -204,9 +214,9 @@ def _specs(action: bytes, offset: int) -> Iterator[str]:
 _ACTIONS: dict[int, Callable[[bytes], str]] = {
     0: _output,
     17: _push_vlan,
-    18: lambda one: "pop_vlan",
+    18: lambda _: "pop_vlan",
     21: _set_queue,
-    24: lambda one: "dec_ttl",
+    24: lambda _: "dec_ttl",
     25: _set_field,
 }
 _NICIRA: dict[int, Callable[[bytes], str]] = {
@@ -221,7 +231,7 @@ _NICIRA: dict[int, Callable[[bytes], str]] = {
     37: _controller,
     39: _output_trunc,
     42: _clone,
-    43: lambda one: "ct_clear",
+    43: lambda _: "ct_clear",
     45: _learn2,
     49: _check_pkt_larger,
 }

@@ -1,7 +1,8 @@
-"""Encode flows to bytes, and refuse those that their table does not allow. A `Template` is computed once.
+"""Encode flows as bytes, and refuse any flow that its table does not allow.
 
-One Struct packs a flow, and of templates that belong together all of their flows: a `TemplateSet`. A match is
-written in OVS's own order with full masks left out, so it is dumped back byte for byte.
+A `Template` computes the byte layout once, and then packs each flow with one `Struct`. A `TemplateSet` packs
+several related flows at once. Matches use the field order of Open vSwitch and omit full masks, so a flow dump
+returns exactly the same bytes.
 """
 
 from __future__ import annotations
@@ -24,22 +25,22 @@ from vswitchctl.pipeline.tables import BY_ID, NEXT, Table
 __all__ = ["Match", "MatchValue", "Template", "TemplateSet", "Var", "flow"]
 
 MatchValue = int | tuple[int | Var, int] | Var
-"""A value, a (value, mask) pair, or a variable that is matched in full."""
+"""The value of a match field: an exact value, a (value, mask) pair, or a template variable."""
 
 Match = Mapping[Field | Bits, MatchValue]
-"""Field or register bits -> value. Bits of one register become one masked match."""
+"""Maps fields or register bits to match values. The bits of one register merge into one masked match."""
 
 _GOTO_TABLE, _APPLY_ACTIONS, _METER = 1, 4, 6
-"""ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4."""
+"""The OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
 _LONGEST = 0xFFFF
-"""Lengths have 16 bits."""
+"""The maximum length of an OpenFlow instruction in bytes, because its length field has 16 bits."""
 
 _COOKIE = "cookie"
 
 
 class _FieldMatch:
-    """What a flow matches in one field: the union of the bits asked for."""
+    """Combines all bits that a flow matches in one field into one value and one mask."""
 
     def __init__(self, field: Field) -> None:
         self.field = field
@@ -66,7 +67,7 @@ class _FieldMatch:
             self.base |= value << offset
 
     def parts(self) -> Iterator[Part]:
-        """The OXM TLV; none where no bit is matched."""
+        """Yield the encoded OXM entry for the field, or nothing if the mask is empty."""
         field = self.field
         if not self.mask:
             return
@@ -84,7 +85,7 @@ class _FieldMatch:
 
 def _collect(table: Table, match: Match) -> dict[str, _FieldMatch]:
     fields: dict[str, _FieldMatch] = {}
-    for target, wanted in match.items():
+    for target, match_value in match.items():
         if target.name not in table.matches:
             raise InternalError(f"table '{table.name}' does not allow a match on field '{target.name}'")
         field, offset, width = (
@@ -93,7 +94,7 @@ def _collect(table: Table, match: Match) -> dict[str, _FieldMatch]:
             else (target, 0, target.bits)
         )
         full = (1 << width) - 1
-        value, mask = wanted if isinstance(wanted, tuple) else (wanted, full)
+        value, mask = match_value if isinstance(match_value, tuple) else (match_value, full)
         if mask & ~full:
             raise InternalError(f"mask {mask:#x} is wider than field '{target.name}'")
         fields.setdefault(field.name, _FieldMatch(field)).add(value, mask, offset)
@@ -102,12 +103,16 @@ def _collect(table: Table, match: Match) -> dict[str, _FieldMatch]:
 
 def _refuse_missing(fields: Mapping[str, _FieldMatch]) -> None:
     for field_match in fields.values():
-        for need in field_match.field.prereq:
-            other = fields.get(need.field)
-            if other is None or other.terms or other.base & need.mask not in need.values:
+        for prerequisite in field_match.field.prereq:
+            required_match = fields.get(prerequisite.field)
+            if (
+                required_match is None
+                or required_match.terms
+                or required_match.base & prerequisite.mask not in prerequisite.values
+            ):
                 raise InternalError(
-                    f"a match on field '{field_match.field.name}' requires that field '{need.field}' "
-                    f"has one of these values: {sorted(need.values)}"
+                    f"a match on field '{field_match.field.name}' requires that field '{prerequisite.field}' "
+                    f"has one of these values: {sorted(prerequisite.values)}"
                 )
 
 
@@ -148,9 +153,9 @@ def _resolve_next(table: Table) -> Table:
 
 
 def _metered(table: Table, meter: int | Var | None) -> list[Part]:
-    """The meter instruction.
+    """Encode the meter instruction of a flow.
 
-    It comes first, as in Open vSwitch: no action is applied to a packet over the limit.
+    The meter is the first instruction, as in Open vSwitch, so no action applies to a packet over the limit.
     """
     if meter is None:
         return []
@@ -175,9 +180,10 @@ def _instructions(actions: Sequence[Action], goto: Table | None) -> list[Part]:
 
 
 class _Filled:
-    """What is filled in with a cookie and variables.
+    """The base class of flow templates, which are filled with a cookie and the values of variables.
 
-    vars: the variables, in the order in which rows have them after the cookie. tables: named in errors.
+    `vars` lists the variables in the order in which their values follow the cookie. `tables` names the
+    template's tables in error messages.
     """
 
     def __init__(self, tables: str, variables: tuple[str, ...], parts: Sequence[Part]) -> None:
@@ -187,28 +193,28 @@ class _Filled:
         self._limits = _limits(self._names, parts)
 
     def _row(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
-        """The cookie, and the variables in order."""
+        """Return the cookie, followed by the values of the variables in their declared order."""
         return (cookie, *values.values()) if tuple(values) == self.vars else self._in_order(cookie, values)
 
     def _in_order(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
         if values.keys() != set(self.vars):
-            given, wanted = ", ".join(sorted(values)), ", ".join(self.vars)
+            given, expected = ", ".join(sorted(values)), ", ".join(self.vars)
             raise InternalError(
-                f"a flow template for {self._tables} needs the variables ({wanted}), but received the "
+                f"a flow template for {self._tables} needs the variables ({expected}), but received the "
                 f"variables ({given})"
             )
         return (cookie, *[values[name] for name in self.vars])
 
 
 def _refuse(tables: str, names: Sequence[str], limits: Sequence[int], row: Sequence[int]) -> NoReturn:
-    """Raise the error of a row with too many or too few values, or with one that is too wide."""
+    """Raise InternalError because a template received the wrong number of values or an oversized value."""
     if len(row) != len(names):
         raise InternalError(
             f"a flow template for {tables} received {len(row)} values, but needs one value for each of "
             f"these variables: {', '.join(names)}"
         )
-    wrong = (i for i in zip(names, row, limits, strict=True) if i[1] & i[2])
-    name, value, _ = next(wrong)
+    oversized = (entry for entry in zip(names, row, limits, strict=True) if entry[1] & entry[2])
+    name, value, _ = next(oversized)
     raise InternalError(
         f"in a flow template for {tables}, the value {value:#x} of variable '{name}' does not fit its "
         "field or mask"
@@ -216,11 +222,13 @@ def _refuse(tables: str, names: Sequence[str], limits: Sequence[int], row: Seque
 
 
 class Template(_Filled):
-    """A template for flows of one shape. Raises InternalError where its table does not allow it.
+    """A template for flows that differ only in their cookie and in the values of variables.
 
-    `vars` are its variables in declared order: first those of the match, then those of the actions.
-    idle_timeout, hard_timeout: seconds, 0 for never. flags: ofp_flow_mod_flags. meter: the id of a meter that
-    packets pass before anything is done. It and the priority are the last variables where they are such.
+    `vars` lists the variables of the match, the actions, the meter and the priority, in this order. The
+    timeouts are in seconds, and 0 disables a timeout. `flags` contains ofp_flow_mod_flags. `meter` is the ID
+    of a meter that packets pass before any action.
+
+    The constructor raises InternalError if the table does not allow the flow.
     """
 
     def __init__(
@@ -253,7 +261,7 @@ class Template(_Filled):
         self._key_size = size(key)
 
     def __call__(self, cookie: int, **values: int) -> Flow:
-        """One flow. Raises InternalError on a variable missing, unknown or too wide."""
+        """Encode one flow. Raises InternalError if a variable is missing, unknown or too large."""
         row = self._row(cookie, values)
         if any(map(and_, row, self._limits)):
             _refuse(self._tables, self._names, self._limits, row)
@@ -261,9 +269,10 @@ class Template(_Filled):
         return Flow(data[: self._key_size], data[self._key_size :])
 
     def each(self, cookie: int, name: str, column: Sequence[int], **values: int) -> Iterable[Entry]:
-        """A flow for each value of one variable, which only the match has; they share the bytes of the rest.
+        """Encode one flow for each value in `column`, which is assigned to the variable `name`.
 
-        Raises InternalError on a variable missing, unknown or too wide.
+        That variable may occur only in the match, so all flows share their encoded actions. Raises
+        InternalError if a variable is missing, unknown or too large.
         """
         if name in self._outside_match:
             raise InternalError(
@@ -273,7 +282,7 @@ class Template(_Filled):
         values[name] = reduce(or_, column, 0)
         _, shared = self(cookie, **values)
         row = zip(self._names, self._row(cookie, values), strict=True)
-        columns = [column if one == name else (value,) * len(column) for one, value in row]
+        columns = [column if variable == name else (value,) * len(column) for variable, value in row]
         return [(data[: self._key_size], shared) for data in self._layout.many(columns, len(column))]
 
     @cached_property
@@ -282,7 +291,7 @@ class Template(_Filled):
         return frozenset(term.var for part in numbers for term in part.terms)
 
     def rows(self, rows: Iterable[tuple[int, ...]]) -> FlowTable:
-        """Many flows: each row is the cookie and then the variables in declared order."""
+        """Encode one flow for each row. A row contains the cookie and the variables in declared order."""
         columns = list(zip(*rows, strict=True))
         if not columns:
             return {}
@@ -292,17 +301,17 @@ class Template(_Filled):
                 f"has {len(columns)} (names of the required values: {', '.join(self._names)})"
             )
         if any(reduce(or_, column) & bits for column, bits in zip(columns, self._limits, strict=True)):
-            wrong = (row for row in zip(*columns, strict=True) if any(map(and_, row, self._limits)))
-            _refuse(self._tables, self._names, self._limits, next(wrong))
+            invalid_rows = (row for row in zip(*columns, strict=True) if any(map(and_, row, self._limits)))
+            _refuse(self._tables, self._names, self._limits, next(invalid_rows))
         packed = self._layout.many(columns, len(columns[0]))
         return {data[: self._key_size]: data[self._key_size :] for data in packed}
 
 
 class TemplateSet(_Filled):
-    """Templates whose flows are always made together, such as those of one port.
+    """A set of templates whose flows are always encoded together, such as the flows of one port.
 
-    Their cookie is the same, and a variable has the same value in all of them. `vars` are those of the first
-    template, then what others have beside them. Flows that do the same share the bytes of it.
+    All templates receive the same cookie and the same variable values. `vars` lists the variables in order of
+    first appearance. Flows with identical instructions share one bytes object.
     """
 
     def __init__(self, *templates: Template) -> None:
@@ -314,27 +323,34 @@ class TemplateSet(_Filled):
         )
 
     def __call__(self, cookie: int, **values: int) -> Iterator[Entry]:
-        """A flow of each template. Raises InternalError on a variable missing, unknown or too wide."""
+        """Encode one flow from each template.
+
+        Raises InternalError if a variable is missing, unknown or too large.
+        """
         return self.of(*self._row(cookie, values))
 
     @cached_property
     def of(self) -> Callable[..., Iterator[Entry]]:
-        """The same from the cookie, and then the variables in order. Raises InternalError on one too wide."""
+        """Return a function that encodes one flow from each template, using positional arguments.
+
+        The arguments are the cookie and the variables in declared order. The function raises InternalError if
+        a value is too large.
+        """
         refuse = partial(_refuse, self._tables, self._names, self._limits)
         return packer(list(zip(self._names, self._limits, strict=True)), self._halves, refuse)
 
 
 def _declared(match: Match, actions: Sequence[Action], *last: int | Var | None) -> tuple[str, ...]:
-    """Variables in the order that the caller wrote them."""
-    values = (wanted[0] if isinstance(wanted, tuple) else wanted for wanted in match.values())
+    """Return the names of a template's variables in the order in which the caller wrote them."""
+    values = (entry[0] if isinstance(entry, tuple) else entry for entry in match.values())
     matched = [value.name for value in values if isinstance(value, Var)]
     return tuple(
-        dict.fromkeys([*matched, *names(actions), *(one.name for one in last if isinstance(one, Var))])
+        dict.fromkeys([*matched, *names(actions), *(extra.name for extra in last if isinstance(extra, Var))])
     )
 
 
 def _limits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
-    """For each variable, the bits that it must not have set: those that any of its places cannot hold."""
+    """Return a mask of forbidden bits for each variable, so that its value fits every field that uses it."""
     allowed = dict.fromkeys(columns, -1)
     for part in parts:
         if isinstance(part, Number):
@@ -352,5 +368,5 @@ def flow(
     *,
     cookie: int = 0,
 ) -> Flow:
-    """Encode one flow of a template that is not needed again, such as a flood to n ports."""
+    """Encode a single flow that needs no reusable template, such as a flow that floods to a list of ports."""
     return Template(table, priority, match, actions, goto)(cookie)

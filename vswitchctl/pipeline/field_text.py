@@ -1,4 +1,4 @@
-"""A field's value as text in the form of ovs-fields(7)."""
+"""Format the value of a match field in the syntax of ovs-fields(7)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _DECIMAL = frozenset(
     | {f"{protocol}_{side}" for protocol in ("tcp", "udp", "sctp") for side in ("src", "dst")}
 )
 FRAGMENTS = {(0, 3): "no", (1, 1): "yes", (1, 3): "first", (3, 3): "later", (0, 2): "not_later"}
-"""ip_frag's words, ovs-fields(7)."""
+"""The keywords of the field ip_frag, by value and mask. See ovs-fields(7)."""
 
 
 def _mac(value: int) -> str:
@@ -56,16 +56,19 @@ def is_ipv6(field: Field) -> bool:
 
 
 def value_text(field: Field, value: int, mask: int) -> str:
-    """'10.0.0.0/8', '0x1000/0xf000', ...: no full mask, a prefix length where it is one."""
+    """Format a field's value and mask, for example as '10.0.0.0/8' or '0x1000/0xf000'.
+
+    A full mask is normally omitted. The mask of an IP address is written as a prefix length if possible.
+    """
     if field.name == "ip_frag" and (value, mask) in FRAGMENTS:
         return FRAGMENTS[value, mask]
-    style = _style(field)
+    formatter = _style(field)
     if mask == field.full and not field.always_masked:
-        return style(value)
-    if style in {_ipv4, _ipv6}:
+        return formatter(value)
+    if formatter in {_ipv4, _ipv6}:
         host_bits = (mask ^ field.full).bit_length()
         if mask == field.full >> host_bits << host_bits:
-            return f"{style(value)}/{field.bits - host_bits}"
-    elif style is str:
-        style = hex
-    return f"{style(value)}/{style(mask)}"
+            return f"{formatter(value)}/{field.bits - host_bits}"
+    elif formatter is str:
+        formatter = hex
+    return f"{formatter(value)}/{formatter(mask)}"

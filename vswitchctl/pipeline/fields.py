@@ -1,8 +1,9 @@
-"""Every field a flow may match or set: its OXM header, width, place in OVS's order, and prerequisites.
+"""The fields that a flow may match or set, with their OXM headers, widths and prerequisites.
 
-Headers: OpenFlow 1.4.1 section 7.2.3 (class 0x8000) and the Nicira class 0x0001 of ovs-fields(7). `order` is
-the order in which Open vSwitch itself writes a match (nx_put_raw in its lib/nx-match.c): a match sent in that
-order is dumped back byte for byte, which `tests/dataplane/test_openflow_bytes.py` proves field by field.
+OpenFlow 1.4.1 section 7.2.3 defines the headers of class 0x8000, and ovs-fields(7) defines the Nicira class
+0x0001. The fields are declared in the order in which Open vSwitch writes a match (nx_put_raw in
+lib/nx-match.c). If a match is sent in that order, a flow dump returns the same bytes.
+`tests/dataplane/test_openflow_bytes.py` checks this for every field.
 """
 
 from __future__ import annotations
@@ -98,46 +99,52 @@ __all__ = [
 ]
 
 OXM = 0x8000
-"""OFPXMC_OPENFLOW_BASIC."""
+"""The OXM class of the standard OpenFlow fields (OFPXMC_OPENFLOW_BASIC)."""
 
 OF, NXM, ERIC = 0x0000, 0x0001, 0x1000
-"""NXM_OF and NXM_NX: the Nicira extensions. ERICOXM_OF: fields of neighbour discovery, ovs-fields(7)."""
+"""The OXM classes of extension fields. See ovs-fields(7).
+
+NXM_OF and NXM_NX contain the Nicira extensions, and ERICOXM_OF contains fields for neighbour discovery.
+"""
 
 HAS_MASK = 0x100
-"""The mask bit of an OXM header; the length that follows it then counts value and mask."""
+"""The bit of an OXM header that shows that a mask follows. The header's length then includes the mask."""
 
 EXPERIMENTER = 0xFFFF
-"""OFPXMC_EXPERIMENTER: 4 bytes for the field's owner come before the value, and count as its length."""
+"""The OXM class of experimenter fields (OFPXMC_EXPERIMENTER).
+
+A 4-byte experimenter ID precedes the value, and counts towards the length of the field.
+"""
 
 ONF = b"ONF\0"
-"""ONFOXM_ET of ovs-fields(7): what OpenFlow 1.5 has made a field of its own."""
+"""The experimenter ID for fields that became standard in OpenFlow 1.5 (ONFOXM_ET in ovs-fields(7))."""
 
 ETH_TYPE_IPV4, ETH_TYPE_ARP, ETH_TYPE_IPV6 = 0x0800, 0x0806, 0x86DD
 ETH_TYPE_CFM = 0x8902
 ETH_TYPES_VLAN = 0x8100, 0x88A8
-"""IEEE 802 numbers (IANA registry)."""
+"""The Ethertypes, from the IANA registry of IEEE 802 numbers."""
 
 PROTO_ICMP, PROTO_TCP, PROTO_UDP, PROTO_ICMPV6, PROTO_SCTP = 1, 6, 17, 58, 132
 """IP protocol numbers (IANA registry)."""
 
 ICMPV6_NS, ICMPV6_NA = 135, 136
-"""Neighbour Solicitation and Advertisement, RFC 4861."""
+"""The ICMPv6 types of Neighbour Solicitation and Neighbour Advertisement (RFC 4861)."""
 
 ICMPV6_RS, ICMPV6_RA, ICMPV6_REDIRECT = 133, 134, 137
-"""Router Solicitation and Advertisement, Redirect, RFC 4861."""
+"""The ICMPv6 types of Router Solicitation, Router Advertisement and Redirect (RFC 4861)."""
 
 ICMPV6_MLD_REPORT, ICMPV6_MLD_DONE, ICMPV6_MLD2_REPORT = 131, 132, 143
-"""Multicast Listener Report and Done, RFC 2710; Version 2 Report, RFC 3810."""
+"""The ICMPv6 types of MLD Report and MLD Done (RFC 2710), and of MLDv2 Report (RFC 3810)."""
 
 ARP_REQUEST, ARP_REPLY = 1, 2
-"""RFC 826."""
+"""The ARP opcodes (RFC 826)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prerequisite:
-    """Another field that must be matched with one of these values before this field may be used.
+    """A match that a flow must contain before it may use a dependent field.
 
-    mask: the bits of it that count; what else of it is matched does not matter.
+    The flow must match `field` with one of `values`. Only the bits in `mask` are compared.
     """
 
     field: str
@@ -147,14 +154,15 @@ class Prerequisite:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Field:
-    """A field by its ovs-ofctl name. header: OXM header without mask. bits: significant bits.
+    """An OpenFlow field, named as in ovs-ofctl.
 
-    experimenter: what stands between header and value, of the fields of that class.
+    Each field has exactly one instance, so matches can use the instance as a dictionary key.
 
-    There is one object of each field, so it is its own key: every match is a mapping of fields.
-
-    action_header: the header that Nicira actions name it by. order: rank in OVS's canonical match.
-    maskable: whether part of it may be matched. always_masked: OVS writes even its full mask.
+    `header` is the OXM header without a mask, and `action_header` identifies the field in Nicira actions.
+    `bits` is the number of significant bits. `order` is the field's position in a match that Open vSwitch
+    writes. `maskable` is true if a flow may match a part of the field. `always_masked` is true if Open
+    vSwitch writes even a full mask. `experimenter` is the ID between the header and the value of an
+    experimenter field.
     """
 
     name: str
@@ -169,7 +177,7 @@ class Field:
 
     @property
     def length(self) -> int:
-        """Bytes of the value on the wire."""
+        """Return the length of the encoded value in bytes."""
         return (self.header & 0xFF) - len(self.experimenter)
 
     @property
@@ -178,7 +186,7 @@ class Field:
 
     @property
     def full(self) -> int:
-        """The mask that matches every bit."""
+        """Return the mask that matches every bit of the field."""
         return (1 << self.bits) - 1
 
 
@@ -187,7 +195,10 @@ def _needs(field: str, *values: int) -> Prerequisite:
 
 
 CT_VALID = (0x20, 0x30)
-"""ct_state +trk-inv: without it Open vSwitch refuses a match on a connection's fields (ovs-fields(7), CT)."""
+"""The ct_state match +trk-inv, which selects tracked and valid packets.
+
+Open vSwitch requires this match before a flow may match the fields of a connection. See ovs-fields(7).
+"""
 
 _IP = (_needs("dl_type", ETH_TYPE_IPV4, ETH_TYPE_IPV6),)
 _IPV4 = (_needs("dl_type", ETH_TYPE_IPV4),)
@@ -197,16 +208,18 @@ _TCP, _UDP, _SCTP = ((*_IP, _needs("nw_proto", proto)) for proto in (PROTO_TCP, 
 _ICMP = (*_IPV4, _needs("nw_proto", PROTO_ICMP))
 _ICMPV6 = (*_IPV6, _needs("nw_proto", PROTO_ICMPV6))
 _TRACKED = (Prerequisite("ct_state", frozenset({CT_VALID[0]}), mask=CT_VALID[1]),)
+# Open vSwitch accepts a match on a connection's ports without ct_nw_proto, but then omits the ports from
+# flow dumps.
 _CT_PORTS = (
     *_TRACKED,
     _needs("ct_nw_proto", PROTO_TCP, PROTO_UDP, PROTO_SCTP, PROTO_ICMP, PROTO_ICMPV6),
-)  # Open vSwitch takes a match on them without the protocol, too, but does not dump it
+)
 _ND = (*_ICMPV6, _needs("icmpv6_type", ICMPV6_NS, ICMPV6_NA), _needs("icmpv6_code", 0))
 _NS = (*_ICMPV6, _needs("icmpv6_type", ICMPV6_NS), _needs("icmpv6_code", 0))
 _NA = (*_ICMPV6, _needs("icmpv6_type", ICMPV6_NA), _needs("icmpv6_code", 0))
 
 FIELDS: dict[str, Field] = {}
-"""Every field by name, in canonical order."""
+"""All fields by name, in the order in which Open vSwitch writes them in a match."""
 
 
 def _field(
@@ -222,9 +235,9 @@ def _field(
     prereq: tuple[Prerequisite, ...] = (),
     experimenter: bytes = b"",
 ) -> Field:
-    """Declare the next field; the order of declaration is the canonical order.
+    """Declare a field. Fields must be declared in the order in which Open vSwitch writes them.
 
-    nxm: class and number in actions, where OVS keeps to the older NXM name for a field that has both.
+    `nxm` is the field's older NXM class and number, if Open vSwitch still uses them in actions.
     """
     header, action_header = (
         oxm_class << 16 | number << 9 | length
@@ -242,10 +255,13 @@ IN_PORT = _field("in_port", OXM, 0, 4, maskable=False)
 ETH_SRC = _field("dl_src", OXM, 4, 6, nxm=(OF, 2))
 ETH_DST = _field("dl_dst", OXM, 3, 6, nxm=(OF, 1))
 GROUP_BIT = 0x010000000000
-"""IEEE 802.3: the least significant bit of an address's first octet marks broadcast and multicast."""
+"""The bit that marks a broadcast or multicast MAC address: the lowest bit of the first byte (IEEE 802.3)."""
 ETH_TYPE = _field("dl_type", OXM, 5, 2, maskable=False, nxm=(OF, 3))
 VLAN_VID = _field("vlan_vid", OXM, 6, 2, bits=13)
-"""12 bits of VLAN and OFPVID_PRESENT (0x1000). OpenFlow 1.4 dumps know the tag in this form only."""
+"""The field with the 12-bit VLAN ID and the bit OFPVID_PRESENT (0x1000).
+
+OpenFlow 1.4 flow dumps report a VLAN tag only in this form.
+"""
 VLAN_TCI = VLAN_VID
 VLAN_PCP = _field("vlan_pcp", OXM, 7, 1, bits=3, maskable=False)
 IPV4_SRC = _field("nw_src", OXM, 11, 4, nxm=(OF, 7), prereq=_IPV4)
@@ -261,7 +277,7 @@ IP_PROTO = _field("nw_proto", OXM, 10, 1, maskable=False, nxm=(OF, 6), prereq=_I
 TCP_SRC = _field("tcp_src", OXM, 13, 2, nxm=(OF, 9), prereq=_TCP)
 TCP_DST = _field("tcp_dst", OXM, 14, 2, nxm=(OF, 10), prereq=_TCP)
 TCP_FLAGS = _field("tcp_flags", EXPERIMENTER, 42, 2, bits=12, nxm=(NXM, 34), prereq=_TCP, experimenter=ONF)
-"""From bit 0: FIN SYN RST PSH ACK URG, RFC 9293 section 3.1."""
+"""The TCP flags. From bit 0, they are FIN, SYN, RST, PSH, ACK and URG (RFC 9293 section 3.1)."""
 UDP_SRC = _field("udp_src", OXM, 15, 2, nxm=(OF, 11), prereq=_UDP)
 UDP_DST = _field("udp_dst", OXM, 16, 2, nxm=(OF, 12), prereq=_UDP)
 SCTP_SRC = _field("sctp_src", OXM, 17, 2, prereq=_SCTP)
@@ -271,10 +287,16 @@ ICMP_CODE = _field("icmp_code", OXM, 20, 1, maskable=False, nxm=(OF, 14), prereq
 ICMPV6_TYPE = _field("icmpv6_type", OXM, 29, 1, maskable=False, nxm=(NXM, 21), prereq=_ICMPV6)
 ICMPV6_CODE = _field("icmpv6_code", OXM, 30, 1, maskable=False, nxm=(NXM, 22), prereq=_ICMPV6)
 ND_RESERVED = _field("nd_reserved", ERIC, 1, 4, maskable=False, prereq=_ND)
-"""The 32 bits before the target: of an advertisement the flags R, S and O, RFC 4861 section 4.4."""
+"""The 32 bits before the target address of a neighbour discovery message.
+
+In an advertisement, the bits contain the Router, Solicited and Override flags (RFC 4861 section 4.4).
+"""
 ND_TARGET = _field("nd_target", OXM, 31, 16, nxm=(NXM, 23), prereq=_ND)
 ND_OPTIONS_TYPE = _field("nd_options_type", ERIC, 2, 1, maskable=False, prereq=_ND)
-"""Type of the first option, RFC 4861 section 4.6.1: 1 names the source's MAC, 2 the target's."""
+"""The type of the first option of a neighbour discovery message (RFC 4861 section 4.6.1).
+
+Type 1 contains the source's MAC address, and type 2 contains the target's MAC address.
+"""
 ND_SLL = _field("nd_sll", OXM, 32, 6, nxm=(NXM, 24), prereq=_NS)
 ND_TLL = _field("nd_tll", OXM, 33, 6, nxm=(NXM, 25), prereq=_NA)
 ARP_OP = _field("arp_op", OXM, 21, 2, maskable=False, nxm=(OF, 15), prereq=_ARP)
@@ -288,17 +310,20 @@ TUN_DST = _field("tun_dst", NXM, 32, 4)
 REG = tuple(_field(f"reg{number}", NXM, number, 4) for number in range(16))
 PKT_MARK = _field("pkt_mark", NXM, 33, 4)
 CT_STATE = _field("ct_state", NXM, 105, 4, bits=8, always_masked=True)
-"""The eight flags of ct_state, ovs-fields(7): new est rel rpl inv trk snat dnat, from bit 0."""
+"""The conntrack state. From bit 0, its flags are new, est, rel, rpl, inv, trk, snat and dnat.
+
+See ovs-fields(7).
+"""
 CT_ZONE = _field("ct_zone", NXM, 106, 2, maskable=False)
 CT_MARK = _field("ct_mark", NXM, 107, 4)
 CT_LABEL = _field("ct_label", NXM, 108, 16)
 CT_NW_PROTO = _field("ct_nw_proto", NXM, 119, 1, maskable=False, prereq=_TRACKED)
 CT_TP_SRC = _field("ct_tp_src", NXM, 124, 2, prereq=_CT_PORTS)
 CT_TP_DST = _field("ct_tp_dst", NXM, 125, 2, prereq=_CT_PORTS)
-"""The ports of a connection's original direction; of ICMP its type and code."""
+"""The ports of a connection in its original direction. For ICMP, the fields hold the type and the code."""
 METADATA = _field("metadata", OXM, 2, 8)
 
 BY_HEADER: dict[int, Field] = {
     header & ~0x1FF: field for field in FIELDS.values() for header in (field.header, field.action_header)
 }
-"""By class and number alone, for the decoder."""
+"""The decoder's index of all fields. The key is an OXM header without its mask bit and length."""

@@ -21,25 +21,25 @@ from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import NEXT, Table
 
 _GOTO_TABLE, _APPLY_ACTIONS, _EXPERIMENTER = 1, 4, 0xFFFF
-"""Two instruction types and an action type: OpenFlow 1.4.1 sections 7.2.4 and 7.2.5."""
+"""Two instruction types and an action type from OpenFlow 1.4.1 sections 7.2.4 and 7.2.5."""
 
 _RESUBMIT, _CT, _CLONE = (NICIRA, 14), (NICIRA, 35), (NICIRA, 42)
 _TABLE_OFFSETS = {_RESUBMIT: 12, _CT: 18}
-"""The offset of the table number in an action: lib/ofp-actions.c of Open vSwitch."""
+"""The byte offset of the table number in a resubmit or ct action (lib/ofp-actions.c of Open vSwitch)."""
 
 AppFlows = Mapping[Hashable, FlowTable]
-"""The flows of one app, by the name of their part."""
+"""The flows of one app, grouped by the name of the `Part` that produced them."""
 
 
 class TableLinker:
-    """Links the flows of one bridge. A part that has not changed is not linked again."""
+    """Redirects a bridge's flows through inserted tables, and caches the result for unchanged flows."""
 
     def __init__(self, apps: Sequence[App]) -> None:
         inserted = {table: app.name for app in apps for table in app.tables if table.stage is not None}
         self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
         self._inputs: tuple[list[Table], Owner] | None = None
         self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
-        """The flows of each app before and after the last linking."""
+        """The input flows and the output flows of the last call to `link`, by app name."""
 
     def link(self, flows: PartedTable, bridge: Owner) -> PartedTable:
         """Return the flows of the bridge, changed so that packets pass the inserted tables."""
@@ -80,7 +80,10 @@ def _redirect_part(part: FlowTable, tables: Sequence[Table]) -> FlowTable:
 
 
 def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) -> FlowValue:
-    """Replace each jump into a stage with a jump to the stage's first inserted table after the source."""
+    """Rewrite a flow's jumps, so that packets pass the tables that apps have inserted.
+
+    A jump into a pipeline stage goes to the stage's first inserted table whose number is above `source_id`.
+    """
     for offset in _find_jumps(value):
         for table in tables:
             if table.id > source_id and value[offset] == STAGE_AHEAD[table.id].entry_id:

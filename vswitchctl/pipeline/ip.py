@@ -1,6 +1,6 @@
-"""Parse the IP packet in an Ethernet frame, and describe frames in words, as for logs. Pure.
+"""Parse the IP packet in an Ethernet frame, and describe frames for log messages.
 
-Frames are untrusted input: no function raises on one.
+Frames are untrusted input, and a malformed frame never raises an exception.
 """
 
 from __future__ import annotations
@@ -32,20 +32,25 @@ ARP = 0x0806
 ICMP, TCP, UDP, ICMPV6, SCTP = 1, 6, 17, 58, 132
 
 NAMES = {ICMP: "icmp", TCP: "tcp", UDP: "udp", ICMPV6: "icmpv6", SCTP: "sctp"}
-"""IANA protocol numbers, by the words of the topology file."""
+"""Maps IP protocol numbers to the protocol names that topology files use."""
 
 _PORTED = frozenset({TCP, UDP, SCTP})
 
 _EXTENSIONS = frozenset({0, 43, 60})
-"""Hop-by-hop, routing and destination options, RFC 8200 section 4: lengths in 8 octets, after the first."""
+"""The IPv6 extension headers for hop-by-hop options, routing and destination options.
+
+Their length field counts units of 8 bytes, and excludes the first unit (RFC 8200 section 4).
+"""
 _FRAGMENT, _MOST_EXTENSIONS = 44, 8
 
 
 @dataclass(frozen=True, slots=True)
 class IpPacket:
-    """An IP packet. whole: without Ethernet's padding. length: of the payload, as the header says.
+    """A parsed IP packet.
 
-    payload: as much as the frame holds. first: no fragment, or the first one.
+    `whole` is the packet without Ethernet padding. `length` is the payload length according to the IP header,
+    and `payload` is the part of the payload that the frame contains. `first` is true for an unfragmented
+    packet and for a first fragment.
     """
 
     version: int
@@ -61,12 +66,12 @@ class IpPacket:
 
 
 def version_of(frame: bytes) -> int | None:
-    """4 or 6; None where the frame is neither."""
+    """Return the IP version of a frame (4 or 6), or None for a non-IP frame."""
     return {IPV4: 4, IPV6: 6}.get(int.from_bytes(frame[12:ETHERNET], "big"))
 
 
 def read_ip(frame: bytes) -> IpPacket | None:
-    """The IP packet in an Ethernet frame; None where there is none, or its headers are cut off."""
+    """Parse the IP packet in an Ethernet frame. Return None for a non-IP frame or truncated headers."""
     read = {4: _read_v4, 6: _read_v6}.get(version_of(frame) or 0)
     return None if read is None else read(frame[6:12], frame[:6], frame[ETHERNET:])
 
@@ -74,14 +79,14 @@ def read_ip(frame: bytes) -> IpPacket | None:
 def _read_v4(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
     if len(ip) < 20 or ip[0] >> 4 != 4:
         return None
-    head = (ip[0] & 15) * 4
+    header_length = (ip[0] & 15) * 4
     total, fragment = unpack_from(">H2xH", ip, 2)
-    if not 20 <= head <= min(total, len(ip)):
+    if not 20 <= header_length <= min(total, len(ip)):
         return None
-    whole = ip[:total]
+    packet = ip[:total]
     return IpPacket(
-        4, src_mac, dst_mac, ip[12:16], ip[16:20], ip[9], whole, whole[head:], total - head,
-        first=not fragment & 0x1FFF,
+        4, src_mac, dst_mac, ip[12:16], ip[16:20], ip[9], packet, packet[header_length:],
+        total - header_length, first=not fragment & 0x1FFF,
     )  # fmt: skip
 
 
@@ -89,18 +94,23 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
     if len(ip) < 40 or ip[0] >> 4 != 6:
         return None
     (length,) = unpack_from(">H", ip, 4)
-    whole = ip[: 40 + length]
-    upper = _upper_layer(whole)
+    packet = ip[: 40 + length]
+    upper = _upper_layer(packet)
     if upper is None:
         return None
     protocol, offset, first = upper
     return IpPacket(
-        6, src_mac, dst_mac, ip[8:24], ip[24:40], protocol, whole, whole[offset:], 40 + length - offset, first
+        6, src_mac, dst_mac, ip[8:24], ip[24:40], protocol, packet, packet[offset:],
+        40 + length - offset, first,
     )  # fmt: skip
 
 
 def _upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
-    """(protocol, where it begins, whether it begins in this packet); None where headers are cut off."""
+    """Skip the IPv6 extension headers, and return the upper-layer protocol and its offset.
+
+    The third value is false for a non-first fragment. Return None if the headers are truncated or too
+    numerous.
+    """
     protocol, offset, first = whole[6], 40, True
     for _ in range(_MOST_EXTENSIONS):
         if protocol not in _EXTENSIONS and protocol != _FRAGMENT:
@@ -118,7 +128,7 @@ def _upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
 
 
 def frame_words(frame: bytes) -> str:
-    """A frame in words, for a line of a log: 'tcp 10.1.0.21:40000 > 10.1.0.11:80'."""
+    """Describe a frame for a log message, for example as 'tcp 10.1.0.21:40000 > 10.1.0.11:80'."""
     packet = read_ip(frame)
     if packet is None:
         return _not_ip(frame)
@@ -139,8 +149,8 @@ def frame_words(frame: bytes) -> str:
 def _not_ip(frame: bytes) -> str:
     if len(frame) < ETHERNET:
         return f"a frame of {len(frame)} bytes"
-    kind = int.from_bytes(frame[12:ETHERNET], "big")
+    ethertype = int.from_bytes(frame[12:ETHERNET], "big")
     name = {ARP: "arp", IPV4: "truncated IPv4 packet", IPV6: "truncated IPv6 packet"}.get(
-        kind, f"ethertype 0x{kind:04x}"
+        ethertype, f"ethertype 0x{ethertype:04x}"
     )
     return f"{name} {frame[6:12].hex(':')} > {frame[:6].hex(':')}"

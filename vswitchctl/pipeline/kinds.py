@@ -1,8 +1,9 @@
-"""Group flows that a datapath supports or refuses together: same table, fields and actions, any values.
+"""Group flows into kinds, so that testing one flow shows whether a datapath supports the whole group.
 
-A datapath without support for something refuses every flow that uses it. So of a hundred thousand flows, some
-dozens have to be tried on a switch. Where a value may decide, as with unknown actions, each is a kind of its
-own.
+Flows of one kind have the same table, match fields and actions, and differ only in their values. A datapath
+that lacks a feature refuses every flow that uses the feature. A few dozen test flows therefore cover a
+hundred thousand flows. If support may depend on a value, as in an unknown action, each value is a separate
+kind.
 """
 
 from __future__ import annotations
@@ -14,43 +15,58 @@ from struct import Struct
 from vswitchctl.model.flow import FlowKey, FlowValue
 
 HEAD = 14
-"""Bytes of a FlowValue before its instructions: cookie, timeouts and flags."""
+"""The number of bytes before the instructions in a `FlowValue`. They hold the cookie, timeouts and flags."""
 
 APPLY_ACTIONS, METER = b"\x00\x04", b"\x00\x06"
-"""ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4."""
+"""The encoded OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
 OUTPUT, SET_FIELD = b"\x00\x00", b"\x00\x19"
-"""ofp_action_type of actions with values that decide nothing."""
+"""The standard action types (ofp_action_type) whose values do not affect datapath support."""
 
 LOAD, CONJUNCTION = b"\x00\x00\x23\x20\x00\x07", b"\x00\x00\x23\x20\x00\x22"
-"""And among those of Open vSwitch: NXAST_REG_LOAD, NXAST_CONJUNCTION (lib/ofp-actions.c)."""
+"""The Nicira actions whose values do not affect datapath support.
+
+See NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
+"""
 
 RESERVED = b"\xff"
-"""First byte of reserved port numbers: OFPP_MAX is 0xffffff00."""
+"""The first byte of all reserved OpenFlow port numbers, which start at OFPP_MAX (0xffffff00)."""
 
 CT_STATE = b"\x00\x01\xd3"
-"""NXM_NX_CT_STATE with a mask: a datapath may know some of its bits alone."""
+"""The header of a masked match on ct_state (NXM_NX_CT_STATE).
+
+The value of this match matters, because a datapath may support only some of the state flags.
+"""
 
 LAYOUTS = 16
-"""Maximum number of layouts that are known of flows of the same table and lengths. Flows with actions whose
-values decide have one each, and a look at all of them would take longer than taking the flow apart."""
+"""The maximum number of cached byte layouts for flows with the same table and the same lengths.
+
+If the values of an action affect datapath support, each flow has its own layout. Searching all these layouts
+would take longer than parsing the flow.
+"""
 
 Kind = tuple[int, bytes, bytes]
 
 
 def kind(key: FlowKey, value: FlowValue) -> Kind:
-    """The kind of a flow: a datapath accepts or refuses all flows of a kind."""
+    """Return a flow's kind, which consists of its table, its match fields and its action types.
+
+    A datapath either accepts or refuses all flows of one kind.
+    """
     return key[0], _fields(key), _instructions(value[HEAD:])
 
 
 def _fields(key: FlowKey) -> bytes:
-    """The headers of what is matched: OpenFlow 1.4.1 section 7.2.3.2, the last octet is the length."""
+    """Return the OXM headers of a flow's match fields, and the value of a ct_state match.
+
+    The last byte of a header is the field's length (OpenFlow 1.4.1 section 7.2.3.2).
+    """
     fields, start, end = b"", 3, len(key)
     while start + 4 <= end:
         header = key[start : start + 4]
-        after = start + 4 + header[3]
-        fields += key[start:after] if header[:3] == CT_STATE else header
-        start = after
+        field_end = start + 4 + header[3]
+        fields += key[start:field_end] if header[:3] == CT_STATE else header
+        start = field_end
     return fields
 
 
@@ -69,7 +85,11 @@ def _action(action: bytes) -> bytes:
 
 
 def _telling(action: bytes) -> int:
-    """How many bytes of an action tell its kind. One of a port tells whether that is reserved."""
+    """Return how many leading bytes of an action determine whether a datapath supports the action.
+
+    For an output action, the count includes the first byte of the port, which shows whether the port is
+    reserved.
+    """
     if action[:2] == SET_FIELD:
         return 8
     if action[4:10] == LOAD:
@@ -80,44 +100,47 @@ def _telling(action: bytes) -> int:
 
 
 class Kinds:
-    """The kinds of many flows. One that is laid out like an earlier flow is not taken apart again."""
+    """Classifies flows by the datapath features they use, and caches byte layouts to avoid parsing."""
 
     def __init__(self) -> None:
         self._layouts = defaultdict[tuple[int, int, int], list[tuple[Struct, tuple[bytes, ...], Kind]]](list)
 
     def of(self, key: FlowKey, value: FlowValue) -> Kind:
-        """See `kind`."""
-        alike = self._layouts[key[0], len(key), len(value)]
+        """Return the same result as the function `kind`, from the cache if possible."""
+        candidates = self._layouts[key[0], len(key), len(value)]
         data = key + value
-        for layout, telling, found in alike:
-            if layout.unpack(data) == telling:
-                return found
-        found = kind(key, value)
-        if len(alike) < LAYOUTS:
+        for layout, signature, flow_kind in candidates:
+            if layout.unpack(data) == signature:
+                return flow_kind
+        flow_kind = kind(key, value)
+        if len(candidates) < LAYOUTS:
             layout = _layout(key, value)
-            alike.append((layout, layout.unpack(data), found))
-        return found
+            candidates.append((layout, layout.unpack(data), flow_kind))
+        return flow_kind
 
 
 def _layout(key: FlowKey, value: FlowValue) -> Struct:
-    """The bytes of a flow, one behind the other, that tell its kind, and all of its lengths."""
-    found, start = ["1s2x"], 3
+    """Return a `Struct` that extracts the bytes that classify a flow from its joined key and value.
+
+    The extracted bytes include all length fields.
+    """
+    formats, start = ["1s2x"], 3
     while start + 4 <= len(key):
         size = min(4 + key[start + 3], len(key) - start)
-        found.append(f"{size}s" if key[start : start + 3] == CT_STATE else f"4s{size - 4}x")
+        formats.append(f"{size}s" if key[start : start + 3] == CT_STATE else f"4s{size - 4}x")
         start += size
-    found.append(f"{len(key) - start + HEAD}x")
+    formats.append(f"{len(key) - start + HEAD}x")
     for instruction in _parts(value[HEAD:]):
         if instruction[:2] == APPLY_ACTIONS:
             sizes = [(_telling(action), len(action)) for action in _parts(instruction[8:])]
-            found += ["8s", *(f"{telling}s{size - telling}x" for telling, size in sizes)]
+            formats += ["8s", *(f"{significant}s{size - significant}x" for significant, size in sizes)]
         else:
-            found.append("4s4x" if instruction[:2] == METER else f"{len(instruction)}s")
-    return Struct("".join(found))
+            formats.append("4s4x" if instruction[:2] == METER else f"{len(instruction)}s")
+    return Struct("".join(formats))
 
 
 def _parts(data: bytes) -> Iterator[bytes]:
-    """Split instructions, or actions: each begins with its type and length."""
+    """Split a list of encoded instructions or actions. Each item begins with its type and its length."""
     while data:
         length = max(8, int.from_bytes(data[2:4], "big"))
         yield data[:length]
@@ -125,13 +148,13 @@ def _parts(data: bytes) -> Iterator[bytes]:
 
 
 def unmetered(value: FlowValue) -> FlowValue:
-    """The flow without its meter, which has to exist on a bridge before a flow may name it."""
+    """Return a flow without its meter instruction. A bridge refuses a flow whose meter does not exist."""
     instructions = (instruction for instruction in _parts(value[HEAD:]) if instruction[:2] != METER)
     return value[:HEAD] + b"".join(instructions)
 
 
 def by_action(value: FlowValue) -> Iterator[tuple[bytes, FlowValue]]:
-    """Each action of a flow, and the flow with that action alone."""
+    """Yield each action of a flow, together with a copy of the flow that has only that action."""
     for instruction in _parts(value[HEAD:]):
         for action in _parts(instruction[8:]) if instruction[:2] == APPLY_ACTIONS else ():
             length = (8 + len(action)).to_bytes(2, "big")

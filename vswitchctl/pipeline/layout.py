@@ -1,4 +1,4 @@
-"""Byte layouts with slots: constant bytes, and numbers filled in flow by flow, packed by one Struct."""
+"""The byte layouts of flow templates. One `Struct` packs the constant bytes and the values of each flow."""
 
 from __future__ import annotations
 
@@ -18,13 +18,16 @@ Column = Sequence[int]
 
 @dataclass(frozen=True, slots=True)
 class Var:
-    """A slot of a template, filled when a flow is made."""
+    """A template variable, which receives its value when a flow is encoded."""
 
     name: str
 
 
 class Term(NamedTuple):
-    """A variable's bits in a number: ((value >> right) << left) & mask; a negative `right` shifts left."""
+    """The bits that one template variable contributes to an encoded number.
+
+    The bits are `((value >> right) << left) & mask`. A negative `right` shifts to the left.
+    """
 
     var: str
     left: int = 0
@@ -34,9 +37,9 @@ class Term(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Number:
-    """`size` bytes, big endian: `base` with the terms or-ed in.
+    """A big-endian number of `size` bytes, which is the bitwise OR of `base` and the variables in `terms`.
 
-    limit: variable -> the bits it may have set; any other bit would spill into its neighbours.
+    `limit` gives the bits that each variable may set. Any other bit would overwrite a neighbouring value.
     """
 
     size: int
@@ -49,7 +52,10 @@ Part = bytes | Number
 
 
 def number(size: int, value: int | Var, *, shift: int = 0, limit: int, base: int = 0) -> tuple[Part, ...]:
-    """`value` as `size` bytes, shifted left. limit: the bits it may have; InternalError beyond it."""
+    """Encode a constant or a template variable as `size` bytes, shifted left by `shift` bits.
+
+    `limit` is the mask of allowed bits. Raises InternalError if a constant has a bit outside that mask.
+    """
     if isinstance(value, Var):
         return (Number(size, base, (Term(value.name, shift),), ((value.name, limit),)),)
     if value & ~limit:
@@ -58,19 +64,22 @@ def number(size: int, value: int | Var, *, shift: int = 0, limit: int, base: int
 
 
 def joined(parts: Iterable[Part]) -> list[Part]:
-    """The same with neighbouring constant bytes in one."""
-    found: list[Part] = []
-    for is_constant, some in groupby(parts, lambda part: isinstance(part, bytes)):
-        run = list(some)
-        found += [b"".join(cast("list[bytes]", run))] if is_constant else run
-    return found
+    """Return the parts with adjacent byte strings merged."""
+    merged: list[Part] = []
+    for is_constant, group in groupby(parts, lambda part: isinstance(part, bytes)):
+        run = list(group)
+        merged += [b"".join(cast("list[bytes]", run))] if is_constant else run
+    return merged
 
 
 _FORMAT = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 
 def _split(parts: Sequence[Part]) -> Iterator[Part]:
-    """Numbers of 6 bytes take two constant bytes from before them, numbers of 16 become two of 8."""
+    """Convert the numbers in a layout to sizes that `Struct` can pack.
+
+    A 6-byte number absorbs the two constant bytes before it. A 16-byte number becomes two 8-byte numbers.
+    """
     literal = b""
     for part in parts:
         if isinstance(part, bytes):
@@ -84,8 +93,8 @@ def _split(parts: Sequence[Part]) -> Iterator[Part]:
             yield literal
         literal = b""
         if size == 16:
-            high = tuple(Term(t.var, 0, 64 - t.left, (1 << 64) - 1) for t in terms)
-            low = tuple(Term(t.var, t.left, 0, (1 << 64) - 1) for t in terms)
+            high = tuple(Term(term.var, 0, 64 - term.left, (1 << 64) - 1) for term in terms)
+            low = tuple(Term(term.var, term.left, 0, (1 << 64) - 1) for term in terms)
             yield Number(8, base >> 64, high, part.limit)
             yield Number(8, base & (1 << 64) - 1, low, part.limit)
         else:
@@ -95,46 +104,59 @@ def _split(parts: Sequence[Part]) -> Iterator[Part]:
 
 
 def packed(parts: Sequence[Part]) -> tuple[Struct, list[Part]]:
-    """What packs the parts, and its arguments: constant bytes, and numbers."""
+    """Return the `Struct` that packs a layout, and the byte strings and numbers that are its arguments."""
     items = list(_split(parts))
-    formats = (f"{len(i)}s" if isinstance(i, bytes) else _FORMAT[i.size] for i in items)
+    formats = (f"{len(item)}s" if isinstance(item, bytes) else _FORMAT[item.size] for item in items)
     return Struct(">" + "".join(formats)), items
 
 
 class Layout:
-    """Parts ready to be packed: one flow by `one`, many by `many`. names: the variables in order."""
+    """A byte layout that is prepared for fast packing.
+
+    The method `one` packs a single flow, and the method `many` packs a batch. `names` lists the template
+    variables in order.
+    """
 
     def __init__(self, parts: Sequence[Part], names: Sequence[str]) -> None:
         index = {name: position for position, name in enumerate(names)}
         self._struct, items = packed(parts)
-        self._items = [i if isinstance(i, bytes) else _numbers(i, index) for i in items]
-        # A flow's arguments are picked from (its values, values computed from them, the constant bytes).
-        numbers = [i for i in items if isinstance(i, Number) and not _plain(i)]
-        derived = {(i.base, i.terms): i for i in numbers}
-        self._worked_out = [_single(i, index) for i in derived.values()]
-        self._constants: tuple[Any, ...] = tuple(dict.fromkeys(i for i in items if isinstance(i, bytes)))
-        places_of: dict[object, int] = {
+        self._items = [item if isinstance(item, bytes) else _numbers(item, index) for item in items]
+        # The arguments of `Struct.pack` are selected from one tuple. That tuple contains the flow's
+        # variables, then the numbers computed from the variables, and then the constant bytes.
+        numbers = [item for item in items if isinstance(item, Number) and not _plain(item)]
+        derived = {(item.base, item.terms): item for item in numbers}
+        self._worked_out = [_single(item, index) for item in derived.values()]
+        self._constants: tuple[Any, ...] = tuple(
+            dict.fromkeys(item for item in items if isinstance(item, bytes))
+        )
+        positions: dict[object, int] = {
             value: place for place, value in enumerate([*names, *derived, *self._constants])
         }
         places = [
-            places_of[i if isinstance(i, bytes) else i.terms[0].var if _plain(i) else (i.base, i.terms)]
-            for i in items
+            positions[
+                item
+                if isinstance(item, bytes)
+                else item.terms[0].var
+                if _plain(item)
+                else (item.base, item.terms)
+            ]
+            for item in items
         ]
         self._pick = picker(places)
 
     def one(self, values: tuple[int, ...]) -> bytes:
         if self._worked_out:
-            values += tuple([work_out(values) for work_out in self._worked_out])
+            values += tuple([compute(values) for compute in self._worked_out])
         return self._struct.pack(*self._pick(values + self._constants))
 
     def many(self, columns: Sequence[Column], rows: int) -> Iterator[bytes]:
-        """One packed record for each of so many rows; `columns` holds the values variable by variable."""
-        arguments = [repeat(i, rows) if isinstance(i, bytes) else i(columns) for i in self._items]
+        """Pack `rows` records. `columns` contains one sequence of values for each template variable."""
+        arguments = [repeat(item, rows) if isinstance(item, bytes) else item(columns) for item in self._items]
         return map(self._struct.pack, *arguments) if arguments else repeat(b"", rows)
 
 
 def picker(places: Sequence[int]) -> Callable[[tuple[Any, ...]], tuple[Any, ...]]:
-    """As itemgetter, which gives no tuple where it has one place, and cannot have none."""
+    """Return a function like `itemgetter` that always returns a tuple, even for zero or one index."""
     if len(places) > 1:
         return itemgetter(*places)
     return lambda values: tuple(values[place] for place in places)
@@ -145,14 +167,14 @@ def _plain(item: Number) -> bool:
 
 
 def _single(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
-    """Compute an item that is not just a variable."""
+    """Return a function that computes an encoded number from the template variables of one flow."""
     base = item.base
-    terms = [(index[t.var], t.left, t.right, t.mask) for t in item.terms]
+    terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if len(terms) == 1 and terms[0][2] >= 0:
-        at, left, right, mask = terms[0]
+        variable_index, left, right, mask = terms[0]
         if (right, mask) == (0, -1):
-            return lambda values: base | values[at] << left
-        return lambda values: base | (values[at] >> right << left) & mask
+            return lambda values: base | values[variable_index] << left
+        return lambda values: base | (values[variable_index] >> right << left) & mask
 
     def value(values: Sequence[int]) -> int:
         result = base
@@ -169,19 +191,20 @@ def _place(value: int, left: int, right: int, mask: int) -> int:
 
 def _numbers(item: Number, index: dict[str, int]) -> Callable[[Sequence[Column]], Column]:
     base = item.base
-    terms = [(index[t.var], t.left, t.right, t.mask) for t in item.terms]
+    terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if _plain(item):
         return lambda columns, position=terms[0][0]: columns[position]  # type: ignore[misc]
 
     def values(columns: Sequence[Column]) -> Column:
-        (position, left, right, mask), *more = terms
+        (position, left, right, mask), *other_terms = terms
         if (right, mask) == (0, -1):
             result = [base | value << left for value in columns[position]]
         else:
             result = [base | _place(value, left, right, mask) for value in columns[position]]
-        for position, left, right, mask in more:
+        for position, left, right, mask in other_terms:
             result = [
-                r | _place(v, left, right, mask) for r, v in zip(result, columns[position], strict=True)
+                partial | _place(value, left, right, mask)
+                for partial, value in zip(result, columns[position], strict=True)
             ]
         return result
 

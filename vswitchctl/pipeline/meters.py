@@ -1,4 +1,4 @@
-"""Encode and decode meters (rate limits): OpenFlow 1.4.1 section 7.3.4.4, with one band that drops."""
+"""Encode and decode OpenFlow meters (rate limits) with one drop band. See OpenFlow 1.4.1 section 7.3.4.4."""
 
 from __future__ import annotations
 
@@ -10,14 +10,16 @@ from vswitchctl.model.meter import MeterValue
 __all__ = ["BURST", "KBPS", "PKTPS", "bits", "meter_parts", "meter_text", "packets"]
 
 KBPS, PKTPS, BURST = 1, 2, 4
-"""ofp_meter_flags: kilobits or packets per second; with a size of the burst. Open vSwitch counts a meter's
-packets whatever OFPMF_STATS says, so that flag stays out."""
+"""The meter flags for kilobits per second, packets per second and a burst size (ofp_meter_flags).
+
+The flag OFPMF_STATS is not needed, because Open vSwitch always counts the packets of a meter.
+"""
 
 _DROP = 1
-"""ofp_meter_band_type."""
+"""The type of a meter band that drops packets (ofp_meter_band_type)."""
 
 _BAND = Struct(">HHII4x")
-"""ofp_meter_band_drop: type, length, rate, burst size."""
+"""The layout of a drop band (ofp_meter_band_drop), which has a type, a length, a rate and a burst size."""
 
 _MOST = 0xFFFFFFFF
 
@@ -32,17 +34,20 @@ def _meter(unit: int, rate: int, burst: int) -> MeterValue:
 
 
 def bits(rate: int, burst: int) -> MeterValue:
-    """Drops what exceeds `rate` kilobits per second, once `burst` kilobits are used up. 1000 bits each."""
+    """Return a meter that allows `rate` kilobits per second and a burst of `burst` kilobits.
+
+    A kilobit is 1000 bits.
+    """
     return _meter(KBPS, rate, burst)
 
 
 def packets(rate: int, burst: int) -> MeterValue:
-    """Drops what exceeds `rate` packets per second, once `burst` packets are used up."""
+    """Return a meter that allows `rate` packets per second and a burst of `burst` packets."""
     return _meter(PKTPS, rate, burst)
 
 
 def meter_parts(value: MeterValue) -> tuple[str, int, int] | None:
-    """Unit ('kbps' or 'pps'), rate and burst; None of what `bits` and `packets` never make."""
+    """Return a meter's unit ('kbps' or 'pps'), rate and burst size, or None for an unknown format."""
     flags = int.from_bytes(value[:2], "big")
     unit = {KBPS | BURST: "kbps", PKTPS | BURST: "pps"}.get(flags)
     if unit is None or len(value) != 2 + _BAND.size:
@@ -52,10 +57,10 @@ def meter_parts(value: MeterValue) -> tuple[str, int, int] | None:
 
 
 def meter_text(value: MeterValue) -> str:
-    """As ovs-ofctl(8) writes a meter; hex for what `bits` and `packets` never make. Raises nothing."""
+    """Format a meter in the syntax of ovs-ofctl(8), or in hexadecimal if its format is unknown."""
     parts = meter_parts(value)
     if parts is None:
         return f"0x{value.hex()}"
     unit, rate, burst = parts
-    words = "pktps" if unit == "pps" else unit
-    return f"{words},burst,band=type=drop,rate={rate},burst_size={burst}"
+    unit_keyword = "pktps" if unit == "pps" else unit
+    return f"{unit_keyword},burst,band=type=drop,rate={rate},burst_size={burst}"

@@ -1,7 +1,8 @@
-"""Makes a Python function that packs flows which belong together, as `collections.namedtuple` makes its own.
+"""Generate a Python function that packs a set of related flows, as `collections.namedtuple` generates code.
 
-A full compile calls one for each port, MAC and address. Values are its locals, and all that is constant is
-worked out before: so it takes a third of the time of a function that looks up what to do with each value.
+A full compilation calls such a function for each port, MAC address and IP address. The generated code keeps
+the values in local variables and uses precomputed constants. It takes a third of the time of a generic
+function that looks up how to encode each value.
 """
 
 from __future__ import annotations
@@ -20,18 +21,19 @@ Refuse = Callable[[tuple[int, ...]], NoReturn]
 def packer(
     limits: Sequence[tuple[str, int]], halves: Sequence[tuple[Part, ...]], refuse: Refuse
 ) -> Callable[..., Iterator[Entry]]:
-    """A function of the values of variables. It gives flows: `halves` are their keys and values, in turn.
+    """Generate a function that accepts the values of template variables and returns encoded flows.
 
-    limits: each variable, with the bits that it must not have. refuse: raises the error of values that are
-    too wide, too many or too few.
+    `halves` contains the layouts of each flow's key and value, in alternation. `limits` lists each variable
+    with its forbidden bits. The generated function calls `refuse` to raise an error if a value is too large
+    or the number of values is wrong.
     """
-    distinct = {half: f"half{place}" for place, half in enumerate(dict.fromkeys(halves))}
+    distinct = {half: f"half{index}" for index, half in enumerate(dict.fromkeys(halves))}
     struct, items = packed([part for half in distinct for part in half])
-    values = {name: f"value{place}" for place, (name, _) in enumerate(limits)}
+    values = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
     wide = [f"{values[name]} & {bits}" for name, bits in limits if bits]
-    constants = {item: f"bytes{place}" for place, item in enumerate(items) if isinstance(item, bytes)}
+    constants = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
     texts = [constants[item] if isinstance(item, bytes) else _expression(item, values) for item in items]
-    numbers = {text: f"number{place}" for place, text in enumerate(texts) if " " in text}
+    numbers = {text: f"number{index}" for index, text in enumerate(texts) if " " in text}
     names = [distinct[half] for half in halves]
     source = f"""
 def of(*row):
@@ -44,10 +46,11 @@ def of(*row):
     {_tuple(distinct.values())} = unpack(pack({", ".join(numbers.get(text, text) for text in texts)}))
     return iter({_tuple(map(_tuple, zip(names[::2], names[1::2], strict=True)))})
 """
-    apart = Struct("".join(f"{size(half)}s" for half in distinct))
+    splitter = Struct("".join(f"{size(half)}s" for half in distinct))
     scope: dict[str, Any] = {name: item for item, name in constants.items()}
-    scope |= {"pack": struct.pack, "unpack": apart.unpack, "refuse": refuse}
-    exec(source, scope)  # noqa: S102  # it has numbers, and names that are made here
+    scope |= {"pack": struct.pack, "unpack": splitter.unpack, "refuse": refuse}
+    # The generated source is safe to execute, because only numbers and generated names are inserted.
+    exec(source, scope)  # noqa: S102
     return cast("Callable[..., Iterator[Entry]]", scope.pop("of"))
 
 

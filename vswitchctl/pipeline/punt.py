@@ -37,40 +37,49 @@ __all__ = [
 ]
 
 MAGIC = 0x76
-"""First byte of our userdata, as of our cookies."""
+"""The first byte of the userdata in vswitchctl's packet-ins. Flow cookies begin with the same byte."""
 
 SHARED = bytes([MAGIC, 0])
-"""The start of the userdata in table punt. The tenant's share follows, and the opcode is in a register."""
+"""The prefix of the userdata in packet-ins from table punt.
+
+A hash of the tenant's name follows the prefix. The opcode is in a register.
+"""
 
 OFPP_CONTROLLER = 0xFFFFFFFD
-"""OpenFlow 1.4.1 section 7.2.1: the in_port of an answer, so that it may leave by any port."""
+"""The reserved port number of the controller (OpenFlow 1.4.1 section 7.2.1).
+
+The daemon's replies use this number as in_port, so that they can leave through any port.
+"""
 
 
 class Opcode(IntEnum):
-    """The reason of a packet-in; the second byte of our userdata."""
+    """The reason for a packet-in, which is in the second byte of the userdata or in a register."""
 
     REJECT_SENDER = 1
-    """Denied on its ingress bridge: the answer goes back by the port it came from."""
+    """An outbound ACL rule rejected the packet. The reply leaves through the packet's ingress port."""
     REJECT_RECEIVER = 2
-    """Denied before its receiver: the answer runs through the pipeline to the sender."""
+    """An inbound ACL rule rejected the packet. The reply passes through the pipeline to the sender."""
     LOG = 16
-    """Matched by a rule with a log: the daemon logs it, and sends no answer."""
+    """The packet matched an ACL rule with logging. The daemon logs the packet and sends no reply."""
     TIME_EXCEEDED = 3
-    """Its TTL or hop limit ends at a gateway."""
+    """The packet's TTL or hop limit expired at a gateway."""
     NO_ROUTE = 4
-    """Its router has no route for it."""
+    """The router has no route to the packet's destination."""
     TOO_LARGE = 7
-    """It is over the MTU of the network that it is routed to."""
+    """The packet exceeds the MTU of the network that it is routed to."""
     NEXT_HOP = 5
-    """Its next hop behind an uplink, or its floating address, has no MAC that was learned lately."""
+    """The MAC address of a next hop or a virtual IP is unknown or out of date."""
     OUTER_NEIGHBOUR = 10
     """The MAC address of a destination in the outer subnet of a NAT router is unknown or out of date."""
     FORGOTTEN = 8
-    """Denied, in a TCP connection that conntrack does not know: its receiver may have opened it."""
+    """The ACLs denied a TCP segment of a connection that conntrack may have lost.
+
+    The segment's receiver may have opened the connection.
+    """
     ASKED = 9
-    """A packet of that receiver, made by the daemon, has been matched against the rules."""
+    """The ACL rules have checked a segment that the daemon sent to recover a lost TCP connection."""
     RENEWED = 6
-    """Conntrack has seen one side of a transferred connection, and has to see both."""
+    """Conntrack has seen only one direction of a transferred connection, and needs packets in both."""
     VLAN_PROBE = 32
     """Another host's switch has replied to a VLAN probe of this host."""
 
@@ -94,7 +103,7 @@ class PacketIn:
     share: bytes = b""
 
     def register(self, bits: Bits) -> int:
-        """The value of named register bits."""
+        """Return the value that the given register bits had when the switch sent the packet-in."""
         return (self.fields.get(bits.field.name, 0) & bits.mask) >> bits.offset
 
     @property
@@ -104,7 +113,7 @@ class PacketIn:
 
 @dataclass(frozen=True, slots=True)
 class PacketOut:
-    """A packet-out, for the bridge that the packet-in came from. actions: as bytes on the wire."""
+    """A packet that the daemon sends to a bridge. `actions` contains the encoded OpenFlow actions."""
 
     data: bytes
     actions: bytes
@@ -112,30 +121,33 @@ class PacketOut:
 
 
 Answer = Callable[[PacketIn], Iterable[PacketOut]]
-"""Handler of a packet-in. Pure: the frames that answer it, if any. Raises nothing, whatever the bytes."""
+"""A packet-in handler, which returns the reply packets.
+
+A handler must be a pure function, and must not raise an exception for any packet.
+"""
 
 
 @runtime_checkable
 class AnsweringApp(Protocol):
-    """An app with flows that punt packets. answers: by opcode."""
+    """An app whose flows send packets to the daemon. `answers` maps each opcode to its handler."""
 
     @property
     def answers(self) -> Mapping[int, Answer]: ...
 
 
 def answers_of(apps: Sequence[App]) -> dict[int, Answer]:
-    """Opcode -> handler, of all apps. Raises InternalError where two apps answer the same."""
-    answers: dict[int, Answer] = {}
+    """Return the packet-in handlers of all apps by opcode. Raises InternalError for a duplicate opcode."""
+    handlers: dict[int, Answer] = {}
     for app in apps:
         if isinstance(app, AnsweringApp):
-            for opcode, answer in app.answers.items():
-                if opcode in answers:
+            for opcode, handler in app.answers.items():
+                if opcode in handlers:
                     raise InternalError(
                         f"OpenFlow app '{app.name}' cannot use opcode {opcode} for packet-in "
                         "messages, because another app already uses that opcode"
                     )
-                answers[opcode] = answer
-    return answers
+                handlers[opcode] = handler
+    return handlers
 
 
 def punt(opcode: Opcode) -> Action:
@@ -144,31 +156,36 @@ def punt(opcode: Opcode) -> Action:
 
 
 def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
-    """Return the actions with which a flow of `table` punts a copy within the share of the packet's tenant.
+    """Return the actions that send a copy of a packet to the daemon, within the tenant's rate limit.
 
-    The packet-in comes from table punt, so a register carries the opcode and the original table.
+    `table` is the table of the calling flow. The packet-in comes from table punt, so a register carries the
+    opcode and the original table.
     """
     return [load(PUNT_REASON, table.id << 8 | opcode), resubmit(PUNT)]
 
 
 def send_in_share(tenant: str = "", meter: int = 0) -> Action:
-    """Return the controller action of table punt. A tenant has the same share on all bridges."""
+    """Return the controller action for one tenant in table punt.
+
+    The userdata contains a hash of the tenant's name, which is the same on all bridges.
+    """
     share = blake2b(tenant.encode(), digest_size=6).digest() if tenant else b""
     return controller(SHARED + share, meter)
 
 
 def opcode_of(userdata: bytes) -> int | None:
-    """The opcode of a packet-in; None where the userdata is not ours."""
+    """Return the opcode of a packet-in, or None if the userdata does not come from vswitchctl."""
     return userdata[1] if len(userdata) == 2 and userdata[0] == MAGIC else None
 
 
 def continue_in(
     table: Table, data: bytes, registers: Mapping[Bits, int], in_port: int = OFPP_CONTROLLER
 ) -> PacketOut:
-    """A packet-out that goes on in a table, with these register bits set.
+    """Return a packet-out that sets the given registers and injects a frame into `table`.
 
-    in_port: it does not leave by that one. One without a port is lost where it crosses a patch port and goes
-    through conntrack: Open vSwitch 3.1 finds no port again (xlate_lookup_ofproto_ in ofproto-dpif-xlate.c).
+    The frame cannot leave through `in_port`. A frame needs a real `in_port` if it crosses a patch port and
+    then passes conntrack. Otherwise, Open vSwitch 3.1 finds no ingress port and drops the frame
+    (xlate_lookup_ofproto_ in ofproto-dpif-xlate.c).
     """
     loads = (load(bits, value) for bits, value in registers.items())
     return PacketOut(data, encoded(*loads, resubmit(table)), in_port)

@@ -1,6 +1,6 @@
-"""Every register bit of the pipeline, named once.
+"""The names of all register bits that the pipeline uses.
 
-Registers are 0 when a packet enters, so 0 always means "not decided yet".
+All registers are 0 when a packet enters the pipeline, so 0 always means "not decided yet".
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Bits:
-    """`width` bits of a field from bit `offset` (0 is the least significant)."""
+    """A range of `width` bits in a field, starting at `offset`. Bit 0 is the least significant bit."""
 
     field: Field
     offset: int
@@ -54,73 +54,86 @@ class Bits:
 
     @property
     def mask(self) -> int:
-        """The bits' mask in the whole field."""
+        """Return the mask that selects this bit range in its field."""
         return ((1 << self.width) - 1) << self.offset
 
 
 NETWORK = Bits(REG[0], 0, 16, "network")
-"""The tag of the network that the packet belongs to; on links between bridges it is the VLAN id."""
+"""The number (tag) of the packet's network. Links between bridges use this number as the VLAN ID."""
 
 OUT_PORT = Bits(REG[1], 0, 32, "out_port")
-"""The OpenFlow port that the lookup chose."""
+"""The OpenFlow port through which the packet will leave the bridge."""
 
 LEARN = Bits(REG[2], 0, 1, "learn")
-"""1: the source behind this port may be learned."""
+"""This bit is set if the switch may learn the packet's source MAC address on the ingress port."""
 
 NO_FLOOD = Bits(REG[2], 1, 1, "no_flood")
-"""1: came over a link outside the network's broadcast tree, so it must never be flooded."""
+"""This bit forbids flooding. It is set if the packet came from a link outside the broadcast tree."""
 
 FLOOD_PART = Bits(REG[2], 8, 8, "flood_part")
-"""How many parts of a flood are done, where its ports do not fit one flow."""
+"""The number of flooding flows that the packet has passed, if a network has too many ports for one flow."""
 
 MESH = Bits(REG[2], 16, 8, "mesh")
-"""The overlay of the tunnel that the packet came by; 0 for none."""
+"""The number of the overlay from which the packet arrived, or 0 if the packet came through no tunnel.
+
+The special value SERVICE marks the traffic of a DHCP and DNS service.
+"""
 
 ZONE = Bits(REG[3], 0, 16, "zone")
-"""The conntrack zone of the port that the packet came from, or is about to leave by."""
+"""The conntrack zone of the packet's ingress port, output port or NAT router."""
 
 DENIED = Bits(REG[3], 16, 1, "denied")
-"""1: a rule, or the lack of one, denies the packet."""
+"""This bit is set if an ACL rule denies the packet, or if no rule allows the packet."""
 
 ACL_SET = Bits(REG[4], 0, 32, "acl_set")
-"""The ACLs of that port, as a number."""
+"""The number of the ACL set that checks the packet at its ingress port or output port."""
 
 ROUTER = Bits(REG[7], 0, 32, "router")
-"""The router that a packet was sent to, as a number."""
+"""The number of the router that handles the packet."""
 
 GATEWAY_WORDS = tuple(Bits(REG[12 + number], 0, 32, f"gateway{number}") for number in range(4))
-"""Address of the gateway that a packet was sent to, first word first; one of IPv4 is the first word."""
+"""The four registers that hold the IP address of the packet's gateway, most significant word first.
+
+An IPv4 address uses only the first register.
+"""
 
 NEXT_HOP_WORDS = tuple(Bits(REG[8 + number], 0, 32, f"next_hop{number}") for number in range(4))
-"""Address of the router behind an uplink, or the floating one, that a packet goes to, likewise."""
+"""The four registers that hold the packet's next hop or virtual IP, most significant word first.
+
+An IPv4 address uses only the first register.
+"""
 
 NEXT_HOP_MAC = Bits(REG[2], 2, 2, "next_hop_mac")
-"""Whether the MAC of that address is known: 0 not, 1 learned long ago, 2 learned lately."""
+"""The state of the next hop's MAC address: 0 is unknown, 1 is stale, and 2 is recently learned."""
 
 ARP_LEARNED = Bits(REG[2], 4, 1, "arp_learned")
-"""1: table gateway has learned the sender of this ARP packet, and now looks up the packet again."""
+"""This bit is set after table gateway has learned the sender of an ARP packet and resubmitted the packet."""
 
 SCRATCH = Bits(METADATA, 0, 48, "scratch")
-"""Temporary storage, as for a MAC address while two are swapped."""
+"""Temporary storage, for example to swap two MAC addresses."""
 
 REJECTED = Bits(REG[5], 0, 1, "rejected")
-"""1: a rule rejects the packet, so its sender gets a TCP reset or ICMP error."""
+"""This bit is set if an ACL rule rejects the packet. The sender then gets a TCP reset or an ICMP error."""
 
 FLOODED = Bits(REG[5], 1, 1, "flooded")
-"""1: a copy of a flood, so the packet may not be for the port that it goes to."""
+"""This bit is set in the copies of a flooded packet, whose output port may not be the real destination."""
 
 TOO_LARGE = Bits(REG[5], 2, 1, "too_large")
-"""1: the packet is over the MTU of the network that it is routed to."""
+"""This bit is set if the packet exceeds the MTU of the network that it is routed to."""
 
 REMEMBERED = Bits(REG[5], 3, 2, "remembered")
-"""Not 0: conntrack knows the connection that the sender opened with this packet (1), or before it (2)."""
+"""These bits record whether the packet's connection exists in the sender's conntrack zone.
+
+The value is 1 if this packet committed the connection, 2 if an earlier packet did, and 0 if the connection is
+unknown.
+"""
 
 ASKING = Bits(REG[5], 5, 1, "asking")
-"""1: the daemon made the packet, to match a connection that conntrack has lost against the rules."""
+"""This bit marks a packet that the daemon created to check a lost TCP connection against the ACL rules."""
 
 NAT_OUT_REPEATED = Bits(REG[5], 6, 1, "nat_out_repeated")
 NAT_IN_REPEATED = Bits(REG[5], 7, 1, "nat_in_repeated")
-"""1: nat_out_done or nat_in_done has sent the packet through conntrack a second time."""
+"""These bits are set after nat_out_done or nat_in_done has sent the packet through conntrack again."""
 
 NEXT_MTU = Bits(REG[5], 16, 16, "next_mtu")
 """The MTU of the network that the packet is routed to."""
@@ -132,7 +145,7 @@ ROUTED_FROM = Bits(REG[6], 16, 16, "routed_from")
 """The network in which the packet was sent to a gateway. It is 0 if this bridge has not routed the packet."""
 
 PUNT_RULE = Bits(METADATA, 0, 64, SCRATCH.name)
-"""The whole field of `SCRATCH`. It holds the cookie of an ACL rule while the rule punts a logged packet."""
+"""The cookie of the ACL rule that sends a packet to the daemon for logging. It overlaps `SCRATCH`."""
 
 REGISTERS: dict[str, Bits] = {
     bits.name: bits

@@ -31,4 +31,4 @@ class Stage(Enum):
 
 
 STAGE_AHEAD = {table_id: stage for stage in reversed(Stage) for table_id in range(stage.entry_id)}
-"""Maps a table number to the first stage whose built-in tables are still ahead of a packet in that table."""
+"""Maps a table number to the first pipeline stage whose built-in tables come after that table."""

@@ -1,7 +1,8 @@
-"""The built-in tables in order. Each declares what it may match and set, and where packets may go from it.
+"""The built-in OpenFlow tables, in pipeline order.
 
-`matches` and `sets` hold names of fields and of register bits. `sets` also holds what a flow may do to the
-packet: 'output', and 'learn:<table>' for flows that the switch adds by itself. The encoder refuses the rest.
+Each table declares what its flows may match and set, and to which tables they may send packets. `matches` and
+`sets` contain the names of fields and register bits. `sets` also lists the allowed actions, such as 'output'
+and 'learn:<table>'. The encoder refuses a flow that uses anything else.
 """
 
 from __future__ import annotations
@@ -681,4 +682,7 @@ BY_ID: dict[int, Table] = {table.id: table for table in TABLES}
 LEARNED_IDS: frozenset[int] = frozenset(table.id for table in TABLES if table.learned)
 
 RULE_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
-"""The tables of ACL rules, and so of their hit counts: of a conjunction its verdict alone counts."""
+"""The tables whose flow counters provide the hit counts of ACL rules.
+
+In a conjunctive match, only the flow that applies the verdict counts packets.
+"""

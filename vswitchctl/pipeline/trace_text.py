@@ -1,6 +1,6 @@
-"""Parse the output of `ofproto/trace`: ovs-vswitchd(8), as Open vSwitch 3.1 to 4.0 have it. Pure.
+"""Parse the output of `ofproto/trace` in Open vSwitch 3.1 to 4.0. See ovs-vswitchd(8).
 
-Lines that mean nothing here are skipped, so that other versions may print more.
+The parser skips unknown lines, because other versions may print more details.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
 _NUMBER = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
 _FORK = re.compile(r"forked pipeline will be resumed at table (\d+)")
 _SECTION = re.compile(r"\n={20,}\n((?:(?!={20,}\n)[^\n]*\n)+)={20,}\n")
-"""Of several lines where Open vSwitch says that it simulates NAT."""
+"""Matches the heading of a trace section. The heading has several lines if Open vSwitch simulates NAT."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
 _MEASURE = re.compile(r"check_pkt_larger\((\d+)\)->")
 _MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for mirroring")
-"""The message of xlate_actions in ofproto/ofproto-dpif-xlate.c."""
+"""Matches the message for a packet dropped on a mirror port (xlate_actions in ofproto-dpif-xlate.c)."""
 _FIELD = re.compile(r"(?:NXM_NX|NXM_OF|OXM_OF)_(\w+)")
 
 
 class TraceStep(NamedTuple):
-    """A flow that the packet matched.
+    """One table lookup in a trace, with the flow that the packet matched.
 
-    priority: None where none did. actions: in the order of their execution.
+    `priority` is None if no flow matched. `actions` lists the actions in the order of execution.
     """
 
     bridge: str
@@ -41,9 +41,10 @@ class TraceStep(NamedTuple):
 
 
 class Output(NamedTuple):
-    """A copy that leaves the bridge, with a VLAN tag or without. step: the flow that sent it, from 0.
+    """A copy of the traced packet that leaves a bridge.
 
-    vni: its number in a tunnel, 0 where it was given none.
+    `vid` is the VLAN ID, or None for an untagged frame. `step` is the index of the trace step that sent the
+    copy. `vni` is the tunnel ID, or 0 if no flow has set a tunnel ID.
     """
 
     bridge: str
@@ -54,7 +55,10 @@ class Output(NamedTuple):
 
 
 class Fork(NamedTuple):
-    """Recirculation: where the packet continues after conntrack, by bridge and table, and as what flow."""
+    """The bridge and the table in which a packet continues after conntrack (recirculation).
+
+    `flow` contains the packet's fields at that point.
+    """
 
     bridge: str
     table: int
@@ -63,7 +67,11 @@ class Fork(NamedTuple):
 
 
 class Measured(NamedTuple):
-    """A branch by packet length. step: the flow that measures. table: where the packet continues."""
+    """A point at which a trace branches on the packet's length.
+
+    `step` is the index of the trace step that checks the length, and `table` is the table in which the packet
+    continues.
+    """
 
     longest: int
     step: int
@@ -95,9 +103,10 @@ class Traced:
 
 @dataclass
 class _Level:
-    """A bridge that the packet is on. Patch ports lead from within one to another.
+    """The parser's state for one bridge of a trace. A patch port nests another bridge inside this bridge.
 
-    step: the last flow matched. bodies: how far the actions of a flow are indented -> that flow.
+    `step` is the index of the last matched flow. `bodies` maps the indentation of action lines to the index
+    of their flow.
     """
 
     bridge: str
@@ -125,7 +134,7 @@ class _Reader:
     def line(self, line: str) -> None:
         text = line.strip()
         indent = len(line) - len(line.lstrip())
-        if self._is_of_long_ones(line, text, indent) or self._is_in_punt_table(line, indent):
+        if self._is_in_oversized_branch(line, text, indent) or self._is_in_punt_table(line, indent):
             return
         if bridge := _BRIDGE.match(line):
             self._enter(len(bridge[1]), bridge[2])
@@ -147,26 +156,27 @@ class _Reader:
         self.punt_column = indent if rule and int(rule[2]) == PUNT.id else None
         return self.punt_column is not None
 
-    def _is_of_long_ones(self, line: str, text: str, indent: int) -> bool:
-        """Whether a line is of the branch for long packets.
+    def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
+        """Check whether a line belongs to the trace branch for oversized packets.
 
-        After a measurement both branches are printed, that of long packets first and indented as actions are.
-        Between the two the actions that the measuring flow has left are printed again.
+        Open vSwitch prints both branches of a length check. The branch for oversized packets comes first, and
+        is indented like an action. The remaining actions of the checking flow are printed again between the
+        branches.
         """
-        if measure := _MEASURE.match(text):
-            self.measures, self.long = (indent, int(measure[1])), False
+        if length_check := _MEASURE.match(text):
+            self.measures, self.long = (indent, int(length_check[1])), False
         elif self.measures is not None and text:
-            column, longest = self.measures
+            column, max_length = self.measures
             if indent < column:
                 self.measures, self.long = None, False
             elif not self.long and (rule := _RULE.match(line)):
                 self.long = True
                 if len(self.levels) == 1:
-                    self.measured = Measured(longest, len(self.steps) - 1, int(rule[2]))
+                    self.measured = Measured(max_length, len(self.steps) - 1, int(rule[2]))
         return self.long
 
     def _leave(self, indent: int) -> None:
-        """Leave the bridges with a title that is indented at least as much as this line."""
+        """Pop the nested bridges whose heading is indented at least as far as the current line."""
         while len(self.levels) > 1 and indent <= self.levels[-1].indent:
             self.levels.pop()
 
@@ -192,32 +202,35 @@ class _Reader:
 
     def _action(self, text: str, indent: int) -> None:
         level = self.levels[-1]
-        indent -= text.startswith("->")  # a detail is one column further in than the action that it is about
+        # A detail line begins with "->", and is indented one column further than its action.
+        indent -= text.startswith("->")
         if level.fresh:
             level.bodies[indent], level.fresh = level.step, False
-        of = level.bodies.get(indent, level.step)
+        step = level.bodies.get(indent, level.step)
         if fork := _FORK.search(text):
-            self.forks.append((level.bridge, int(fork[1]), of))
+            self.forks.append((level.bridge, int(fork[1]), step))
         if output := _OUTPUT.search(text):
-            self.outputs.append(Output(level.bridge, int(output[1]), level.vid, of, level.vni))
+            self.outputs.append(Output(level.bridge, int(output[1]), level.vid, step, level.vni))
         elif text.upper() == "IN_PORT":
-            self.outputs.append(Output(level.bridge, self.in_port, level.vid, of))
+            self.outputs.append(Output(level.bridge, self.in_port, level.vid, step))
         if tag := _TAG.match(text):
             level.vid = int(tag[1]) & 0xFFF
-        elif number := _NUMBER.match(text):
-            level.vni = int(number[1], 0)
+        elif tunnel_id := _NUMBER.match(text):
+            level.vni = int(tunnel_id[1], 0)
         elif text == "pop_vlan":
             level.vid = None
-        executed = self.actions[of] if of >= 0 else []
-        # Open vSwitch says `drop` of every action that compiles to nothing of its own, as ct does.
+        executed = self.actions[step] if step >= 0 else []
+        # Open vSwitch prints `drop` after an action such as ct that produces no datapath action of its own.
+        # That line is not a real drop.
         if not text.startswith("->") and not (text == "drop" and executed and executed[-1].startswith("ct(")):
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
 
 def parse_trace(text: str) -> Traced:
-    """The first path of a trace. Of those after conntrack, only the packet that they start from is known.
+    """Parse a trace up to the point at which the packet enters conntrack.
 
-    Raises ValueError where the text is no trace.
+    For each continuation after conntrack, the result contains only the starting point. Raises ValueError if
+    the text is not a trace.
     """
     first, *rest = _SECTION.split(f"\n{text}")
     flow = _after("Flow: ", first)
@@ -228,7 +241,8 @@ def parse_trace(text: str) -> Traced:
     for line in first.split("\nFinal flow:")[0].split("\n"):
         reader.line(line)
     final = _after("Final flow: ", first) or "unchanged"
-    # Open vSwitch follows forks in the order in which they were made, so ours are the first.
+    # Open vSwitch prints recirculations in the order of their creation, so the first sections belong to the
+    # path that was just parsed.
     branches = [
         _after("Flow: ", branch) or flow
         for head, branch in zip(rest[::2], rest[1::2], strict=False)
@@ -260,20 +274,26 @@ def _after(word: str, text: str) -> str | None:
 
 
 _OPTIONS = frozenset({"nd_sll", "nd_tll"})
-"""Of neighbour discovery: a solicitation has the first, an advertisement the second. The other is printed as
-zeroes."""
+"""The link-layer address options of neighbour discovery.
+
+A solicitation has nd_sll, and an advertisement has nd_tll. A trace prints the unused option as zeroes.
+"""
 
 _IDLE = frozenset({"eth", "recirc_id", "in_port", "vlan_tci", "dl_vlan", "dl_vlan_pcp", "vlan_tci1"})
 
 
 def headers(flow: str, *, registers: bool = False) -> dict[str, str]:
-    """The fields of a flow that a trace printed, in the form that a trace accepts; '' for a protocol's word.
+    """Convert a packet that a trace printed into fields that `ofproto/trace` accepts as input.
 
-    Without those of one bridge alone: port, tag, conntrack and, unless they are wanted, registers.
+    A protocol keyword such as 'tcp' has the value ''. The result omits the fields that are local to a bridge:
+    the port, the VLAN tag and the conntrack state. Registers are included only if `registers` is true.
     """
     words = dict(word.partition("=")[::2] for word in flow.split(","))
-    six = "icmp6" in words
-    ports = next((kind for kind in ("tcp", "udp", "sctp") if kind in words or f"{kind}6" in words), None)
+    is_icmpv6 = "icmp6" in words
+    transport = next(
+        (protocol for protocol in ("tcp", "udp", "sctp") if protocol in words or f"{protocol}6" in words),
+        None,
+    )
     fields = {}
     for name, value in words.items():
         if (
@@ -283,21 +303,25 @@ def headers(flow: str, *, registers: bool = False) -> dict[str, str]:
             or (name in _OPTIONS and not value.strip("0:"))
         ):
             continue
-        if six and name in ("icmp_type", "icmp_code"):
-            name = name.replace("icmp", "icmpv6")  # noqa: PLW2901  # printed as of ICMP, and refused so
-        elif ports and name in ("tp_src", "tp_dst"):
-            name = name.replace("tp", ports)  # noqa: PLW2901
+        if is_icmpv6 and name in ("icmp_type", "icmp_code"):
+            # A trace prints ICMPv6 fields with their ICMPv4 names, but refuses these names as input.
+            name = name.replace("icmp", "icmpv6")  # noqa: PLW2901
+        elif transport and name in ("tp_src", "tp_dst"):
+            name = name.replace("tp", transport)  # noqa: PLW2901
         fields[name] = value
     return fields
 
 
 def vlan_of(flow: str) -> str:
-    """The VLAN tag of a flow as a trace prints it; '' without."""
+    """Return the VLAN ID of a packet that a trace printed, or '' if the packet is untagged."""
     match = re.search(r"(?:^|,)dl_vlan=(\d+)(?:,|$)", flow)
     return match[1] if match else ""
 
 
 def flow_text(fields: dict[str, str]) -> str:
-    """Join fields for a trace: protocols' words first, for fields need them before."""
+    """Join fields into an input for `ofproto/trace`.
+
+    Protocol keywords come first, because they are prerequisites of the other fields.
+    """
     words = sorted(fields.items(), key=lambda item: bool(item[1]))
     return ",".join(f"{name}={value}" if value else name for name, value in words)

@@ -1,6 +1,6 @@
-"""Describe a flow in words: register bits, networks, ports and tables by their names. Pure.
+"""Describe a flow in plain words, using the names of register bits, networks, ports and tables.
 
-Input are the texts of `decode`, whatever they hold: what has no better word stays as it is.
+The input is any text from `decode.py`. A field or action without a description is left unchanged.
 """
 
 from __future__ import annotations
@@ -31,9 +31,10 @@ from vswitchctl.pipeline.tables import PUNT
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What a bridge's numbers stand for. networks: tag -> name. ports: OpenFlow number -> what is behind it.
+    """The display names for the numbers in a bridge's flows.
 
-    sets: number -> the ACLs of a set. routers: number -> name.
+    `networks` is indexed by network tag, `ports` by OpenFlow port number, `sets` by ACL set number, and
+    `routers` by router number.
     """
 
     networks: Mapping[int, str] = field(default_factory=dict)
@@ -49,7 +50,7 @@ _WORDS = {
     "tcp6": "TCP over IPv6", "udp": "UDP over IPv4", "udp6": "UDP over IPv6", "sctp": "SCTP over IPv4",
     "sctp6": "SCTP over IPv6",
 }  # fmt: skip
-"""Protocols as ovs-ofctl shortens them."""
+"""The display names for the protocol keywords of ovs-ofctl."""
 _ADDRESSES = {
     "dl_src": "from MAC",
     "dl_dst": "to MAC",
@@ -70,7 +71,7 @@ def table_word(number: int) -> str:
 
 
 def match_words(text: str, names: Names) -> str:
-    """'network red-web, to MAC 02:...': of a match as `decode.describe` gives it."""
+    """Describe a match from `decode.describe` in words, such as 'network red-web, to MAC 02:...'."""
     words = [_field_words(*part.partition("=")[::2], names) for part in text.split(",") if part]
     return ", ".join(dict.fromkeys(filter(None, words))) or "anything"
 
@@ -80,14 +81,14 @@ def _field_words(name: str, value: str, names: Names) -> str:
         return _register_words(name, value, names)
     if name == "in_port":
         return f"in by {_port(value, names)}"
-    plain = _FIELDS.get(name)
-    return f"{name} {value}".strip() if plain is None else plain(value)
+    describe = _FIELDS.get(name)
+    return f"{name} {value}".strip() if describe is None else describe(value)
 
 
 def _register_words(name: str, text: str, names: Names) -> str:
     value, _, mask = text.partition("/")
-    number, wanted = _number(value), _number(mask) if mask else -1
-    parts = [bits for bits in REGISTERS.values() if bits.field.name == name and bits.mask & wanted]
+    number, mask_bits = _number(value), _number(mask) if mask else -1
+    parts = [bits for bits in REGISTERS.values() if bits.field.name == name and bits.mask & mask_bits]
     if not parts:
         return f"{name} {text}"
     return ", ".join(_value_words(bits, (number & bits.mask) >> bits.offset, names) for bits in parts)
@@ -116,21 +117,23 @@ _STATES = (
 
 
 def _state_words(text: str) -> str:
-    """ct_state in words, of OpenFlow's masked form or of Open vSwitch's with signs."""
+    """Describe a ct_state match in words. The input is either 'value/mask' or flags such as '+trk-inv'."""
     value, _, mask = text.partition("/")
     if value[:1] in "+-":
         flags = sum(1 << bit for bit, name in enumerate(_FLAGS) if f"+{name}" in text)
-        wanted = flags | sum(1 << bit for bit, name in enumerate(_FLAGS) if f"-{name}" in text)
+        mask_bits = flags | sum(1 << bit for bit, name in enumerate(_FLAGS) if f"-{name}" in text)
     else:
-        flags, wanted = _number(value), _number(mask)
+        flags, mask_bits = _number(value), _number(mask)
     words = [
-        word if flags >> bit & 1 else f"not {word}" for bit, word in enumerate(_STATES) if wanted >> bit & 1
+        word if flags >> bit & 1 else f"not {word}"
+        for bit, word in enumerate(_STATES)
+        if mask_bits >> bit & 1
     ]
     return " and ".join(words) or f"ct_state {text}"
 
 
 def action_words(text: str, names: Names) -> str:
-    """Of actions as `decode.describe` gives them: 'network red-web, then port_security'."""
+    """Describe actions from `decode.describe` in words, such as 'network red-web, then port_security'."""
     words = [_action_words(part, names) for part in split_actions(text)]
     return ", ".join(filter(None, words)) or "drop"
 
@@ -147,7 +150,10 @@ def split_actions(text: str) -> list[str]:
 
 
 _PUNT_DETAIL = re.compile(rf"resubmit\(,{PUNT.id}\)|\w+:0x\w{{16}}->{PUNT_RULE.field.name}(\[\])?")
-"""The actions that accompany the load of `punt_reason`, which alone says "send to the daemon"."""
+"""Matches the auxiliary actions of a packet-in, which descriptions omit.
+
+The action that loads `punt_reason` is already described as "send to the daemon".
+"""
 
 
 def _action_words(action: str, names: Names) -> str:
@@ -183,17 +189,17 @@ _NAT = re.compile(r"\bnat\b(?:\((src|dst)=([^,)]+))?")
 
 
 def _ct_words(match: re.Match[str], _: Names) -> str:
-    inside = match[1]
-    table = re.search(r"table=(\d+)", inside)
-    if table and (nat := _NAT.search(inside)):
-        end = {
+    arguments = match[1]
+    table = re.search(r"table=(\d+)", arguments)
+    if table and (nat := _NAT.search(arguments)):
+        phrases = {
             "src": "source becomes",
             "dst": "destination becomes",
             None: "conntrack translates the addresses if the connection uses NAT",
         }
-        return f"{end[nat[1]]} {nat[2] or ''}".rstrip() + f", then {table_word(int(table[1]))}"
-    if "commit" in split_actions(inside):
-        return "commit the connection" + (" as ended" if "0x1->ct_mark[0]" in inside else "")
+        return f"{phrases[nat[1]]} {nat[2] or ''}".rstrip() + f", then {table_word(int(table[1]))}"
+    if "commit" in split_actions(arguments):
+        return "commit the connection" + (" as ended" if "0x1->ct_mark[0]" in arguments else "")
     return f"send through conntrack, then {table_word(int(table[1]))}" if table else "send through conntrack"
 
 
@@ -224,10 +230,10 @@ _MARKS = (
 
 
 def _mark_words(value: str) -> str:
-    """'connection ended'."""
+    """Describe a ct_mark match in words, such as 'connection ended'."""
     value_text, _, mask = value.partition("/")
-    bits, of = _number(value_text), _number(mask or "0xffffffff")
-    return "connection " + ", ".join(yes if bits & bit else no for bit, yes, no in _MARKS if of & bit)
+    bits, mask_bits = _number(value_text), _number(mask or "0xffffffff")
+    return "connection " + ", ".join(yes if bits & bit else no for bit, yes, no in _MARKS if mask_bits & bit)
 
 
 def _always(words: str) -> Callable[[str], str]:
@@ -262,32 +268,33 @@ _FIELDS: dict[str, Callable[[str], str]] = {
 _CALLS = (
     (
         re.compile(r"resubmit\(,(\d+)\)$"),
-        lambda found, _: f"look up the packet in table {table_word(int(found[1]))}",
+        lambda match, _: f"look up the packet in table {table_word(int(match[1]))}",
     ),
     (re.compile(r"ct\((.*)\)$"), _ct_words),
-    (re.compile(r"nat(\(.*)?$"), lambda found, _: ""),  # a trace repeats what stands within `ct`
-    (re.compile(r"clone\((.*)\)$"), lambda found, names: f"a copy ({action_words(found[1], names)})"),
-    (re.compile(r"learn\(.*"), lambda found, _: "learn the sender's address"),
-    (re.compile(r"conjunction\(\d+,(\d+)/(\d+)\)$"), lambda found, _: f"condition {found[1]} of {found[2]}"),
+    # Omit a separate nat action, because a trace repeats the actions that are nested in `ct`.
+    (re.compile(r"nat(\(.*)?$"), lambda match, _: ""),
+    (re.compile(r"clone\((.*)\)$"), lambda match, names: f"a copy ({action_words(match[1], names)})"),
+    (re.compile(r"learn\(.*"), lambda match, _: "learn the sender's address"),
+    (re.compile(r"conjunction\(\d+,(\d+)/(\d+)\)$"), lambda match, _: f"condition {match[1]} of {match[2]}"),
     (re.compile(r"controller\(userdata=([\da-f.]+)(?:,meter_id=(\d+))?\)$"), _controller_words),
     (
         re.compile(rf"set_field:(\w+)/0xffff->{PUNT_REASON.field.name}$"),
-        lambda found, names: _value_words(PUNT_REASON, _number(found[1]), names),
+        lambda match, names: _value_words(PUNT_REASON, _number(match[1]), names),
     ),
-    (re.compile(r"meter:(\d+)$"), lambda found, _: f"apply meter {found[1]}"),
+    (re.compile(r"meter:(\d+)$"), lambda match, _: f"apply meter {match[1]}"),
     (
         re.compile(r"set_queue:(\d+)$"),
-        lambda found, _: f"use queue {found[1]} if the output port has that queue",
+        lambda match, _: f"use queue {match[1]} if the output port has that queue",
     ),
-    (re.compile(r"push_vlan:.*"), lambda found, _: ""),
-    (re.compile(r"set_field:(\w+)->vlan_vid$"), lambda found, _: f"add VLAN tag {_number(found[1]) & 0xFFF}"),
-    (re.compile(r"pop_vlan$"), lambda found, _: "remove VLAN tag"),
+    (re.compile(r"push_vlan:.*"), lambda match, _: ""),
+    (re.compile(r"set_field:(\w+)->vlan_vid$"), lambda match, _: f"add VLAN tag {_number(match[1]) & 0xFFF}"),
+    (re.compile(r"pop_vlan$"), lambda match, _: "remove VLAN tag"),
     (
         re.compile(r"check_pkt_larger\((\d+)\)->.*"),
-        lambda found, _: f"set flag {TOO_LARGE.name} if the packet exceeds {int(found[1]) - ETHERNET} bytes",
+        lambda match, _: f"set flag {TOO_LARGE.name} if the packet exceeds {int(match[1]) - ETHERNET} bytes",
     ),
-    (re.compile(r"dec_ttl$"), lambda found, _: "decrement TTL"),
-    (re.compile(r"set_field:(.*)->(\w+)$"), lambda found, _: f"set {found[2]} to {found[1]}"),
+    (re.compile(r"dec_ttl$"), lambda match, _: "decrement TTL"),
+    (re.compile(r"set_field:(.*)->(\w+)$"), lambda match, _: f"set {match[2]} to {match[1]}"),
 )
 
 
@@ -297,13 +304,13 @@ def _port(text: str, names: Names) -> str:
 
 
 def _decimal(text: str) -> str:
-    """A number in decimal, for Open vSwitch prints the ports of connections in hex."""
+    """Convert a number to decimal, because Open vSwitch prints the ports of connections in hexadecimal."""
     value, slash, mask = text.partition("/")
     return f"{_number(value)}/{mask}" if slash else str(_number(value))
 
 
 def _number(text: str) -> int:
-    """Parse a number as `decode` writes it; 0 for anything else."""
+    """Parse a decimal or hexadecimal number and ignore its mask. Return 0 if the text is not a number."""
     try:
         return int(text.partition("/")[0], 0)
     except ValueError:

@@ -1,4 +1,4 @@
-"""Which interface or router uses which conntrack zone, read from the flows on a switch."""
+"""Find out from a switch's flows which interface or router uses each conntrack zone."""
 
 from __future__ import annotations
 
@@ -9,24 +9,27 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO, NAT_IN, NAT_OUT
 
 ZoneUse = tuple[int, int]
-"""(zone, cookie of the interface or router that it belongs to)."""
+"""A conntrack zone, and the cookie of the interface or router that uses the zone."""
 
 _TABLES = frozenset({CT_FROM.id, CT_TO.id, NAT_IN.id, NAT_OUT.id})
 
 _LOAD = b"".join(part for part in load(ZONE, 0).parts if isinstance(part, bytes))[:-8]
-"""The action that names the zone, without its value: the last 8 bytes, NXAST_REG_LOAD in ovs-actions(7)."""
+"""The encoded action that loads the zone register, without the value in its last 8 bytes.
+
+See NXAST_REG_LOAD in ovs-actions(7).
+"""
 
 _INSTRUCTIONS = 14
-"""Where they begin in a flow's value, see `model.flow`."""
+"""The byte offset of the instructions in an encoded flow value. See `model.flow`."""
 
 
 def into_zones(flows: FlowTable) -> FlowTable:
-    """The flows of tables from which packets enter a zone."""
+    """Return the flows of the tables that send packets into a conntrack zone."""
     return {key: flows[key] for key in flows if key[0] in _TABLES}
 
 
 def zone_use(key: FlowKey, value: FlowValue) -> ZoneUse | None:
-    """The zone that this flow sends packets into, and its user; None for any other flow."""
+    """Return the conntrack zone that a flow selects and its owner's cookie, or None if it selects no zone."""
     if table_id(key) not in _TABLES:
         return None
     offset = value.find(_LOAD, _INSTRUCTIONS)
@@ -37,13 +40,13 @@ def zone_use(key: FlowKey, value: FlowValue) -> ZoneUse | None:
 
 
 def zone_uses(flows: FlowTable) -> set[ZoneUse]:
-    """Every zone in use, with its interface."""
+    """Return each conntrack zone that the flows use, with the cookie of its interface or router."""
     uses = (zone_use(key, value) for key, value in into_zones(flows).items())
     return {use for use in uses if use is not None}
 
 
 def without_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
-    """The same flows, but those into one of these zones drop their packets."""
+    """Return a copy of the flows in which every flow that selects one of `zones` drops its packets."""
     return {
         key: value[:_INSTRUCTIONS] if (use := zone_use(key, value)) and use[0] in zones else value
         for key, value in flows.items()
