@@ -1,1 +1,1 @@
-"""The intent database: schema, rows, commands, history, and every allocation."""
+"""The intent database stores the applied topologies, their history and the status of each host."""

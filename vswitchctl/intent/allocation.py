@@ -1,4 +1,4 @@
-"""Allocation of VLAN tags, conntrack zones, VNIs and meter numbers, and what a topology claims. Pure."""
+"""Allocate VLAN tags, conntrack zones, VNIs and meter numbers, and list the resources of a topology."""
 
 from __future__ import annotations
 
@@ -38,29 +38,32 @@ def _numbers(
     spent: Callable[[str], Conflict],
     declared: Mapping[str, int] = MappingProxyType({}),
 ) -> dict[str, int]:
-    """A number for each name: the declared one, else the one it has, else the first that is free.
+    """Assign each name its declared number, its current number or the first free number.
 
-    used: by others. spent: the error for a name that gets none, which is raised. Deterministic.
+    `declared` overrides `kept`, which contains the current numbers. `used` contains numbers that are not
+    available. If no number is left for a name, the function raises the error that `spent` returns. The result
+    is deterministic.
     """
-    found, taken = dict(declared), {*used, *declared.values()}
+    numbers, taken = dict(declared), {*used, *declared.values()}
     for name in names:
-        if name not in found and name in kept and kept[name] not in taken:
-            found[name] = kept[name]
+        if name not in numbers and name in kept and kept[name] not in taken:
+            numbers[name] = kept[name]
             taken.add(kept[name])
-    left = (number for number in free if number not in taken)
+    available = (number for number in free if number not in taken)
     for name in names:
-        if name not in found:
-            number = next(left, None)
+        if name not in numbers:
+            number = next(available, None)
             if number is None:
                 raise spent(name)
-            found[name] = number
-    return {name: found[name] for name in names}
+            numbers[name] = number
+    return {name: numbers[name] for name in names}
 
 
 def allocate_tags(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
-    """Allocate a VLAN tag for each network: the declared one, else the present one, else the lowest free one.
+    """Allocate a VLAN tag for each network.
 
-    Deterministic. Raises Conflict where all 4094 tags are taken.
+    A network that declares no tag keeps its current tag from `kept`, or gets the lowest free tag. The result
+    is deterministic. Raises Conflict if all 4094 tags are in use.
     """
 
     def spent(name: str) -> Conflict:
@@ -74,56 +77,66 @@ def allocate_tags(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]
 
 
 EVERYWHERE = "*"
-"""The host of claims that hold on all hosts."""
+"""This placeholder replaces the host name if a resource is reserved on all hosts."""
 
 ZONES = range(1, 0x10000)
-"""Conntrack zones have 16 bits, and zone 0 is what other software uses."""
+"""Conntrack zones are 16-bit numbers. Zone 0 is excluded because other software uses it."""
 
 
 def allocate_zones(
     topology: Topology, kept: Mapping[str, int], taken: Collection[tuple[str, int]]
 ) -> dict[str, int]:
-    """Allocate a conntrack zone for each endpoint with ACLs and router with NAT: the present or a free one.
+    """Allocate a conntrack zone for each interface with ACLs and for each router with NAT.
 
-    Zones freed by this change are given out only where no other is left: their connections end later.
-    taken: (host, zone) of other topologies; the host as in `placement`. All datapaths of a host share a
-    connection table. Deterministic. Raises Conflict where all 65535 zones of a host are taken.
+    Interfaces and routers keep their current zones from `kept` if possible. A zone that this change releases
+    is reused only if no other zone is free, because the zone still contains connections.
+
+    `taken` contains the (host, zone) pairs of other topologies, with the host names that `placement` returns.
+    A zone must be unique on its host, because all datapaths of a host share one connection table. The result
+    is deterministic. Raises Conflict if all 65535 zones of a host are in use.
     """
-    ends = defaultdict[str, list[str]](list)
-    for end, host in _zoned(topology):
-        ends[host].append(end)
+    users_by_host = defaultdict[str, list[str]](list)
+    for user, host in _zoned(topology):
+        users_by_host[host].append(user)
     used = defaultdict[str, set[int]](set)
     for host, zone in taken:
         used[host].add(zone)
     zones = dict[str, int]()
-    if ends[EVERYWHERE]:
-        staying = {kept[end] for host in ends if host != EVERYWHERE for end in ends[host] if end in kept}
-        zones |= _zones(ends[EVERYWHERE], kept, staying.union(*used.values()))
-    moving = used[EVERYWHERE] | set(zones.values())
-    for host in ends.keys() - {EVERYWHERE}:
-        zones |= _zones(ends[host], kept, used[host] | moving)
+    if users_by_host[EVERYWHERE]:
+        local_zones = {
+            kept[user]
+            for host in users_by_host
+            if host != EVERYWHERE
+            for user in users_by_host[host]
+            if user in kept
+        }
+        zones |= _zones(users_by_host[EVERYWHERE], kept, local_zones.union(*used.values()))
+    global_zones = used[EVERYWHERE] | set(zones.values())
+    for host in users_by_host.keys() - {EVERYWHERE}:
+        zones |= _zones(users_by_host[host], kept, used[host] | global_zones)
     routers = (f"routers/{name}" for name in topology.routers)
-    return {end: zones[end] for end in (*topology.endpoints(), *routers) if end in zones}
+    return {user: zones[user] for user in (*topology.endpoints(), *routers) if user in zones}
 
 
 def _zoned(topology: Topology) -> Iterable[tuple[str, str]]:
-    """Endpoints with ACLs, and the host of their zone: those that may migrate have one for all hosts.
+    """Yield (name, host) for each interface or router that needs a conntrack zone.
 
-    So has a router with NAT, 'routers/NAME'.
+    An interface that can migrate needs the same zone on all hosts, so its host is EVERYWHERE. A router with
+    NAT also has the host EVERYWHERE, and its name has the form 'routers/NAME'.
     """
     places = placement(topology)
     for end, interface in topology.endpoints().items():
         node = split_end(end)[0]
         if interface.acls:
-            moves = topology.hosts and may_move(topology.nodes[node])
-            yield end, EVERYWHERE if moves else places.get(node, HOME)
+            can_migrate = topology.hosts and may_move(topology.nodes[node])
+            yield end, EVERYWHERE if can_migrate else places.get(node, HOME)
     for name, router in topology.routers.items():
         if router.outside is not None:
             yield f"routers/{name}", EVERYWHERE
 
 
 def _zones(ends: Sequence[str], kept: Mapping[str, int], used: Collection[int]) -> dict[str, int]:
-    """Allocate zones for the endpoints of one host."""
+    """Allocate conntrack zones for the interfaces of one host."""
 
     def spent(end: str) -> Conflict:
         return Conflict(
@@ -137,10 +150,11 @@ def _zones(ends: Sequence[str], kept: Mapping[str, int], used: Collection[int]) 
 
 
 def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection[int]) -> dict[str, int]:
-    """Allocate a VNI for each network of a topology with hosts: the declared, present or lowest free one.
+    """Allocate a VNI for each network if the topology declares hosts.
 
-    taken: those of other topologies, for tunnels of all of them may meet in one datapath.
-    Deterministic. Raises Conflict where all 16,777,215 are taken.
+    A network that declares no VNI keeps its current VNI from `kept`, or gets the lowest free VNI. `taken`
+    contains the VNIs of other topologies, whose tunnels may use the same datapath. The result is
+    deterministic. Raises Conflict if all 16,777,215 VNIs are in use.
     """
     if not topology.hosts:
         return {}
@@ -153,10 +167,11 @@ def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection
 
 
 def allocate_meters(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
-    """Allocate a meter number for each endpoint and uplink with limits: the present or the lowest free one.
+    """Allocate a meter number for each interface and uplink that has rate limits.
 
-    Numbers are kept, so that adding or removing an endpoint leaves other meters alone. Deterministic.
-    Raises Conflict where all are taken.
+    The current numbers in `kept` are preserved, so adding or removing an endpoint does not affect other
+    meters. A new meter gets the lowest free number. The result is deterministic. Raises Conflict if no number
+    is free.
     """
 
     def spent(end: str) -> Conflict:
@@ -169,14 +184,17 @@ def allocate_meters(topology: Topology, kept: Mapping[str, int]) -> dict[str, in
 
 
 def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple[int, ...]]:
-    """Allocate the sequence numbers of each ACL's rules, which keep theirs as far as possible."""
+    """Allocate a sequence number for each ACL rule. Existing rules keep their numbers if possible."""
     if stored is None:
         return allocate_places(topology.acls, {}, {})
     return allocate_places(topology.acls, stored.topology.acls, stored.places)
 
 
 class Claimed(NamedTuple):
-    """A resource that a topology claims. host: as in `placement`, or EVERYWHERE."""
+    """A resource that a topology reserves on a host, such as a device name.
+
+    `host` is a host name that `placement` returns, or EVERYWHERE for all hosts.
+    """
 
     host: str
     what: str
@@ -184,33 +202,38 @@ class Claimed(NamedTuple):
 
 
 def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
-    """(host, conntrack zone) of all other topologies. home: the host that the result calls HOME."""
-    found = set()
+    """Return the (host, conntrack zone) pairs of all topologies except the topology named `but`.
+
+    In the result, the placeholder HOME replaces the host name `home`.
+    """
+    zones = set()
     for stored in intent.values():
         if stored.topology.name != but:
             for end, place in _zoned(stored.topology):
                 host = place or stored.home
-                found.add((HOME if host == home else host, stored.zones.get(end, 0)))
-    return found
+                zones.add((HOME if host == home else host, stored.zones.get(end, 0)))
+    return zones
 
 
 def claims(
     topology: Topology, zones: Mapping[str, int] | None = None, vnis: Mapping[str, int] | None = None
 ) -> Iterable[Claimed]:
-    """All claims of a topology: 'dev:NAME', 'netns:NAME', 'vif:DOMAIN/MAC', 'zone:N', 'vni:N', and more.
+    """Yield all resources that a topology reserves for its exclusive use.
 
-    Remote bridges claim 'openflow:ENDPOINT', tunnels 'vxlan:PORT' or 'geneve:PORT', which one bridge of a
-    host has. A network in libvirt claims its name there, 'libvirt:NAME'.
+    Resources have names such as 'dev:NAME', 'netns:NAME', 'vif:DOMAIN/MAC', 'zone:N' and 'vni:N'. A remote
+    bridge reserves 'openflow:ENDPOINT', and a libvirt network reserves 'libvirt:NAME'. A tunnel reserves
+    'vxlan:PORT' or 'geneve:PORT', because only one bridge of a host can use that UDP port.
     """
     places = placement(topology)
     for name, node in topology.nodes.items():
         if isinstance(node, Spanning):
             continue
-        for what in _devices(name, node):
-            yield Claimed(places.get(name, HOME), what, f"nodes/{name}")
+        for resource in _devices(name, node):
+            yield Claimed(places.get(name, HOME), resource, f"nodes/{name}")
     for place, switch in remote_switches(topology).items():
         for bridge, session in switch.sessions.items():
-            # The switch's daemon tells its bridges apart by their names.
+            # The daemon that manages a remote switch identifies bridges by name, so the name must be unique
+            # on the daemon's host.
             yield Claimed(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
             yield Claimed(place, f"openflow:{session}", f"nodes/{bridge}")
     for end, place in _zoned(topology):
@@ -227,7 +250,10 @@ def claims(
 
 
 def underlays(topology: Topology) -> Iterable[Claimed]:
-    """Underlay devices, 'dev:NAME': several topologies may share one, but only for tunnels."""
+    """Yield the underlay device of each host as the resource 'dev:NAME'.
+
+    Several topologies may share an underlay device if they use the device only for tunnels.
+    """
     for name, host in topology.hosts.items():
         if host.underlay is not None:
             yield Claimed(name, f"dev:{host.underlay}", f"hosts/{name}")

@@ -1,8 +1,8 @@
-"""Calculate the rows of a topology after a change set, and allocate the numbers that the rows contain.
+"""Calculate the database rows of a changed topology, including its allocated numbers.
 
-`edit_rows` builds only the rows of the changed entities. All other rows remain the same objects, so they are
-not compared either. `rebuild_rows` builds all rows, for changes that may affect the numbers or claims of
-other entities. In both cases, the transaction contains only the rows that differ. The module is pure.
+`edit_rows` builds only the rows of the changed entities. The other rows remain the same objects and need no
+comparison. `rebuild_rows` builds all rows, for changes that may affect the numbers or reserved resources of
+other entities. In both cases, the transaction contains only the rows that differ.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ from vswitchctl.topology.single_node import part_with
 
 COLUMNS = {held.column: held for held in TOPOLOGY.holds}
 NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
-"""The column of the topology's row for each kind of node."""
+"""Maps each node kind to the column of table Topology that refers to nodes of that kind."""
 
 
 def rebuild_rows(
@@ -65,10 +65,10 @@ def rebuild_rows(
     host: str,
     others: Claims,
 ) -> tuple[Part, Stored]:
-    """Return all rows of a topology, and the contents of these rows with the generation 0.
+    """Build all rows of a topology, and return them with the matching `Stored` object.
 
-    `host` becomes the home of a new topology. `others` contains the claims of all other topologies. Raises
-    Conflict and InvalidTopology.
+    The `Stored` object has generation 0. `host` is recorded as the default host of a new topology. `others`
+    contains the resources that other topologies have reserved. Raises Conflict and InvalidTopology.
     """
     home = (old_rows.columns["home"] if old_rows is not None else "") or host
     check_claims(topology, home, others)
@@ -85,7 +85,7 @@ def rebuild_rows(
 
 
 def _network_numbers(rows: Part | None, column: str) -> dict[str, int]:
-    """Return the number in a column for each network that has a number there."""
+    """Return the VLAN tags or VNIs that `column` stores, by network name. Zero values are omitted."""
     networks = rows.parts[NETWORKS].values() if rows is not None else ()
     return {row.columns["name"]: row.columns[column] for row in networks if row.columns[column]}
 
@@ -115,10 +115,10 @@ def edit_rows(
     sources: Mapping[str, str],
     read_claims: Callable[[], Claims],
 ) -> tuple[Part, Stored]:
-    """Return the rows after a change that `can_edit_rows` accepts, and the contents of these rows.
+    """Rebuild only the changed rows, and return all rows with the matching `Stored` object.
 
-    `topology` and `sources` already include the change. The returned contents still have the old generation
-    and the old sources. Raises Conflict and InvalidTopology.
+    `can_edit_rows` must accept the change. `topology` and `sources` already include the change. The `Stored`
+    object still has the old generation and the old source locations. Raises Conflict and InvalidTopology.
     """
     rows = replace(old_rows, parts=dict(old_rows.parts))
     after = replace(before, topology=topology, places=allocate_rules(topology, before))
@@ -199,7 +199,10 @@ def _with_node(
     zones: Mapping[str, int],
     meters: Mapping[str, int],
 ) -> Part:
-    """Return the rows with one node added, replaced or removed. The nodes of all kinds share one order."""
+    """Return the topology's rows with one node added, replaced or removed.
+
+    Nodes of all kinds share one sequence of positions.
+    """
     old_node, node = old.nodes.get(name), new.nodes.get(name)
     if old_node is None:
         siblings = (row for held in NODE_COLUMNS.values() for row in rows.parts[held.column].values())
@@ -231,7 +234,7 @@ def _with_links(rows: Part, old: Iterable[Link], new: Iterable[Link], sources: M
 
 
 def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> list[Claimed]:
-    """Return the claims of a node and of its interfaces."""
+    """Return the resources that a node and its interfaces reserve."""
     return [
         claim
         for claim in claims(topology, zones)
@@ -240,7 +243,10 @@ def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> lis
 
 
 def _with_claims(rows: Part, old: Iterable[Claimed], new: Iterable[Claimed]) -> Part:
-    """Return the rows with the new claims of a node. Raises Conflict if another node has such a claim."""
+    """Return the topology's rows with a node's old resource claims replaced by its new claims.
+
+    Raises Conflict if another node already uses one of the resources.
+    """
     home, stored = rows.columns["home"], rows.parts[CLAIMS]
     old_claims = {(claim.host or home, claim.what) for claim in old}
     new_claims = {(claim.host or home, claim.what): claim.entity for claim in new}
@@ -264,25 +270,31 @@ def _with_claims(rows: Part, old: Iterable[Claimed], new: Iterable[Claimed]) -> 
 
 
 def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None:
-    """Return the key of a claim. The claims of one resource name on different hosts are numbered from 0."""
+    """Return the key of the row that reserves a resource on a host, or None if there is no such row.
+
+    A key is (resource, index). The index starts at 0 and distinguishes the rows of different hosts.
+    """
     keys = takewhile(rows.__contains__, ((resource, number) for number in count()))
     return next((key for key in keys if rows[key].columns["host"] == host), None)
 
 
 def check_texts(part: Part) -> None:
-    """Raises InvalidTopology where a text cannot be stored: ovs' JSON has no NUL, UTF-8 no surrogates."""
-    findings = tuple(
+    """Raise InvalidTopology if a row contains a character that the database cannot store.
+
+    The JSON parser of Open vSwitch rejects NUL, and UTF-8 cannot encode surrogates.
+    """
+    errors = tuple(
         (
-            f"{below.table.name} '{below.columns.get('name', '')}': the field '{column}' contains the "
+            f"{row.table.name} '{row.columns.get('name', '')}': the field '{column}' contains the "
             f"character {character!r}, which the intent database cannot store; remove the character"
         )
-        for below in part.walk()
-        for column, value in below.columns.items()
+        for row in part.walk()
+        for column, value in row.columns.items()
         if value and value.__class__ is not int
         for character in _unstorable(value)
     )
-    if findings:
-        raise InvalidTopology(findings)
+    if errors:
+        raise InvalidTopology(errors)
 
 
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
@@ -293,4 +305,4 @@ def _unstorable(value: Value) -> list[str]:
         return _UNSTORABLE.findall(value)
     if isinstance(value, dict):
         value = [*value, *value.values()]
-    return [found for text in value for found in _unstorable(text)] if isinstance(value, list) else []
+    return [character for text in value for character in _unstorable(text)] if isinstance(value, list) else []

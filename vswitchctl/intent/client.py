@@ -1,4 +1,4 @@
-"""The connection to the intent database and its replica, on which all reads and writes are built."""
+"""Manage the connection to the intent database and the in-memory replica of its rows."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from vswitchctl.intent.replica import Replica
 from vswitchctl.time_scale import scaled
 
 TIMEOUT_SECONDS = scaled(5.0)
-"""Timeout of a call, with all its retries; longer for a topology of thousands of entities."""
+"""The timeout of a database call, including retries. Calls for very large topologies get more time."""
 
 
 class IntentClient:
-    """The part of `IntentDatabase` that connects to the server and keeps the replica. Thread-safe."""
+    """The thread-safe base class of `IntentDatabase` that owns the connection and the replica."""
 
     def __init__(
         self,
@@ -34,16 +34,20 @@ class IntentClient:
         pki_dir: Path | None = None,
         only_own: bool = False,
     ) -> None:
-        """remote: as ovsdb(7), e.g. 'unix:/run/vswitchctl/intent.sock', or several with commas for a cluster.
+        """Start connecting to the database in the background.
 
-        on_change: called after any client changed intent (status reports are no change), in the connection's
-        thread: it must return at once and must not write here. on_arrivals: likewise, after a change of the
-        reports on guests that come, for which no host has to compile anything.
-        host: owner of claims and reports.
-        address: where other hosts' daemons reach this one.
-        on_transaction: called after each, in the caller's thread. pki_dir: our certificate for 'ssl:'
-        remotes.
-        only_own: replicate the host's topologies alone. Such a replica writes none and has no history.
+        `remote` is an address as described in ovsdb(7), such as 'unix:/run/vswitchctl/intent.sock'. For a
+        cluster, separate several addresses with commas. `pki_dir` contains this host's certificate for 'ssl:'
+        addresses.
+
+        `on_change` is called after any client changes a topology, but not after a status report.
+        `on_arrivals` is called when the reports of incoming VM migrations change, which requires no
+        compilation. Both callbacks run in the connection's thread, so they must return immediately and must
+        not write to the database. `on_transaction` is called in the caller's thread after each transaction.
+
+        `host` is the host name under which resources are reserved and reports are written. `address` is the
+        address at which other daemons reach this daemon. If `only_own` is true, the client replicates only
+        this host's topologies. Such a client cannot write topologies or read their history.
         """
         self.host = host or socket.gethostname()
         self._address = address
@@ -57,7 +61,11 @@ class IntentClient:
         self._wake_times: list[float] = []
 
     def _read_again_after(self, seconds: float) -> None:
-        """Read the intent again and call `on_change` when a takeover is due. The lock must be held."""
+        """Schedule a new read of the topologies and a call of `on_change` after `seconds`.
+
+        The timer lets a host's takeover of a VM take effect when it is due. The caller must hold the
+        connection's lock.
+        """
         self._wake_times.append(time.monotonic() + seconds)
         if self._timer is None:
             self._start_timer()
@@ -77,32 +85,32 @@ class IntentClient:
 
     @property
     def connected(self) -> bool:
-        """Whether the replica is up to date and writing is possible now."""
+        """Return whether the replica is up to date and the client can write to the database."""
         return bool(self._connection.is_running and self._connection.idl.in_step)
 
     @property
     def followed(self) -> str:
-        """See `IntentIdl.followed`."""
+        """Return the identifier of the replicated database. See `IntentIdl.followed`."""
         return str(self._connection.idl.followed)
 
     @property
     def loaded(self) -> bool:
-        """Whether there is a replica, however old."""
+        """Return whether the replica has been loaded at least once, even if it is now outdated."""
         return bool(self._connection.idl.has_ever_connected())
 
     @property
     def cut_off(self) -> bool:
-        """Whether no server with the current database is reachable."""
+        """Return whether the client is disconnected from all servers that have the current database."""
         replica = self._connection.idl
         return not (self.connected or (replica.half and replica.is_connected()))
 
     def wait_loaded(self, seconds: float) -> None:
-        """Block until there is a replica, or for this many seconds."""
+        """Wait at most `seconds` for the replica to be loaded for the first time."""
         with self._connection.updated:
             self._connection.updated.wait_for(self._connection.idl.has_ever_connected, seconds)
 
     def close(self) -> None:
-        """Disconnect. Calls after this raise Unreachable."""
+        """Disconnect from the database. Later calls raise Unreachable."""
         self._connection.close()
         if (timer := self._timer) is not None:
             timer.cancel()

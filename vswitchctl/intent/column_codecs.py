@@ -1,4 +1,4 @@
-"""Convert the values of keys to the values of database columns, and back."""
+"""Convert the attributes of the topology model to the values of database columns, and back."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ class Codec:
     encode: Callable[[Any], Any]
     decode: Callable[[Any], Any]
     nested_keys: tuple[str, ...] = ()
-    """The keys of a nested model that the column can hold. Any other key of that model is an extra key."""
+    """The keys of a nested model that the column can store. Other keys go into column `extra_keys`."""
 
 
 def _map_of(**defaults: Any) -> Codec:
-    """Return a codec that stores these keys of a nested model in a map, unless they have their defaults."""
+    """Return a codec that stores the given keys of a nested model in a map, omitting default values."""
 
     def encode(model: BaseModel) -> Any:
         values = vars(model)
@@ -42,13 +42,17 @@ OPTIONAL = Codec(lambda value: [] if value is None else [value], lambda column: 
 LIST = Codec(
     lambda value: dict(enumerate(value)), lambda column: tuple(column[index] for index in sorted(column))
 )
-"""OVSDB has sets but no lists (RFC 7047 section 3.1), so a list is a map from the index."""
+"""OVSDB has sets but no lists (RFC 7047 section 3.1), so a list is stored as a map from index to item."""
 CHOSEN = Codec(lambda value: LIST.encode(value or ()), lambda column: LIST.decode(column) or None)
-"""Addresses that were chosen; None where all are declared, as in rows from before schema 1.22."""
+"""This codec stores the automatically assigned addresses of an interface.
+
+An empty column decodes to None, which means that the user declared all addresses. The column is also empty in
+rows that were written before schema 1.22.
+"""
 MAP = Codec(dict, dict)
 TEXT = Codec(str, lambda column: column)
 TEXTS = Codec(lambda value: dict(enumerate(map(str, value))), LIST.decode)
-"""A number or a text, which the model tells apart."""
+"""This codec stores a list of numbers and strings as strings. The model parses the numbers again."""
 PEER = _map_of(cidr=None, network=None, group=None, interface=None, portgroup=None)
 OPTIONAL_TEXT = Codec(
     lambda value: [] if value is None else [str(value)], lambda column: column[0] if column else None
@@ -62,7 +66,10 @@ RATE = Codec(
 
 
 def unless(default: Any) -> Codec:
-    """An optional column, empty for the default: so it is in rows written before the column existed."""
+    """Return a codec for an optional column that is empty if the value equals `default`.
+
+    Rows that were written before the column existed therefore decode to the default.
+    """
     return Codec(
         lambda value: [] if value == default else [value], lambda column: column[0] if column else default
     )
@@ -72,7 +79,10 @@ DEVICES = Codec(
     lambda value: value if isinstance(value, str) else " ".join(value),
     lambda column: tuple(column.split()) if " " in column else column,
 )
-"""One device, as in rows of older versions, or several: a device's name has no space."""
+"""This codec stores device names separated by spaces, which a device name cannot contain.
+
+A single name is stored in the same form as in older versions.
+"""
 OPTIONAL_DEVICES = Codec(
     lambda value: [] if value is None else [DEVICES.encode(value)],
     lambda column: DEVICES.decode(column[0]) if column else None,
@@ -82,22 +92,31 @@ DHCP = Codec(
     lambda value: [] if value is None else [value.model_dump_json(exclude_defaults=True)],
     lambda column: json.loads(column[0]) if column else None,
 )
-"""The keys of `dhcp` that differ from their defaults, as JSON."""
+"""This codec stores the DHCP settings that differ from their defaults as JSON."""
 
 UNLESS_FALSE = unless(True)
 UNLESS_TRUE = unless(False)
 LEARNED = unless(LEARN_LIMIT)
 UPLINK_LAN = Codec(lambda value: [value or ""], lambda column: (column[0] or None) if column else SEPARATE)
-"""Absent in rows from before schema 1.21, when no uplinks shared a LAN."""
+"""This codec stores the physical LAN of an uplink.
+
+Before schema 1.21, the column did not exist and uplinks never shared a LAN. An empty column therefore decodes
+to SEPARATE.
+"""
 
 
 def _ways(value: BothWays | None) -> Any:
-    """'100mbit', or 'in=10mbit out=20mbit' where directions differ: rows of older versions are texts, too."""
+    """Encode a limit as '100mbit', or as 'in=10mbit out=20mbit' if the two directions differ.
+
+    The value is a string because older versions also store strings in this column.
+    """
     if value is None:
         return []
-    given = {key: one for key, one in value if one is not None}
-    same = len(given) == 2 and len(set(given.values())) == 1
-    return [str(given["in"]) if same else " ".join(f"{key}={one}" for key, one in given.items())]
+    limits = {key: limit for key, limit in value if limit is not None}
+    is_symmetric = len(limits) == 2 and len(set(limits.values())) == 1
+    return [
+        str(limits["in"]) if is_symmetric else " ".join(f"{key}={limit}" for key, limit in limits.items())
+    ]
 
 
 def _from_ways(column: Any) -> Any:

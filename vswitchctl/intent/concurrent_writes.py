@@ -1,6 +1,7 @@
-"""Refuse a write that was made for an earlier generation: another one came first.
+"""Refuse a write if the topology has changed since the generation that the caller expects.
 
-Each command checks it within its transaction, which the database repeats where another client was faster.
+Each command runs this check inside its transaction. The transaction and the check are repeated if another
+client commits first.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from vswitchctl.errors import Outdated
 
 
 def refuse_outdated(name: str, expected: int | None, generation: int) -> None:
-    """Raise Outdated where the topology has left the expected generation. expected: None for any."""
+    """Raise Outdated if the topology is not at the `expected` generation. None accepts any generation."""
     if expected in (None, generation):
         return
     message = (

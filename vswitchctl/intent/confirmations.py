@@ -1,6 +1,7 @@
-"""Generations that are rolled back unless they are confirmed in time: one row of Confirmation for each.
+"""Track the topology changes that are rolled back unless the user confirms them in time.
 
-A row is inserted in the transaction that stores its generation, and deleted in the one that settles it.
+Each unconfirmed generation has one row in table Confirmation. The transaction that stores the generation
+inserts the row. The transaction that confirms or rolls back the generation deletes the row.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ from vswitchctl.model.state.intent import Unconfirmed
 
 
 class ConfirmCommand(IntentCommand):
-    """Confirm the stored generation of a topology. result: what was waited for. Raises NotFound."""
+    """Confirms the current generation of a topology, so that the generation is not rolled back.
+
+    The result is the deleted `Unconfirmed` record. Raises NotFound if no confirmation is pending.
+    """
 
     def __init__(self, replica: Replica, name: str) -> None:
         self._replica = replica
@@ -37,22 +41,23 @@ class ConfirmCommand(IntentCommand):
 
 
 def unconfirmed(tables: Any) -> Iterator[Unconfirmed]:
-    """Every generation that awaits its confirmation. The replica's lock must be held."""
+    """Yield every generation that awaits confirmation. The caller must hold the replica's lock."""
     for row in tables[CONFIRMATION].rows.values():
         until = datetime.fromtimestamp(row.until / 1000, UTC)
         yield Unconfirmed(row.topology, row.generation, row.back, until, row.host)
 
 
 def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed | None:
-    """The stored generation, if it awaits its confirmation.
+    """Return the pending confirmation of the given generation, or None.
 
-    A row of a former one is from before a write by an older version, which settles nothing.
+    Rows of earlier generations are ignored. An older version of vswitchctl leaves such rows behind when it
+    writes the topology.
     """
-    return next((x for x in unconfirmed(tables) if x[:2] == (topology, generation)), None)
+    return next((pending for pending in unconfirmed(tables) if pending[:2] == (topology, generation)), None)
 
 
 def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
-    """Raise Conflict where a generation awaits its confirmation: another write would settle it unseen."""
+    """Raise Conflict if a generation awaits confirmation, because a new write would silently confirm it."""
     if waiting is not None:
         name, until = waiting.topology, f"{waiting.until.astimezone():%H:%M:%S}"
         raise Conflict(
@@ -68,7 +73,7 @@ def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
 
 
 def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
-    """Raise NotFound where no generation awaits its confirmation."""
+    """Raise NotFound if the topology has no generation that awaits confirmation."""
     if waiting is None:
         raise NotFound(
             f"topology '{topology}' has no change that is waiting for confirmation",
@@ -77,13 +82,14 @@ def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
 
 
 def awaited(waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int) -> list[Operation]:
-    """Operations that put a generation under confirmation, in place of `waiting`.
+    """Return the operations that require generation `fresh` to be confirmed within `seconds`.
 
-    fresh: `back` is the generation before. The roll-back goes to the last one that was confirmed.
+    `fresh.back` is the preceding generation. If the confirmation `waiting` is already pending, the operations
+    replace it but keep its rollback target, which is the last confirmed generation.
     """
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= GENERATIONS_KEPT:
-        refuse_unconfirmed(waiting)  # its document would leave the history
+        refuse_unconfirmed(waiting)  # Another generation would push the rollback target out of the history.
     row = {
         "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
         "until": int((time.time() + seconds) * 1000),
@@ -92,11 +98,14 @@ def awaited(waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int) -> li
 
 
 def settled(waiting: Unconfirmed | None, topology: str) -> list[Operation]:
-    """Operations that end the wait for a confirmation; they fail where another client was faster."""
+    """Return the operations that delete the pending confirmation of a topology.
+
+    The operations fail if another client has changed the confirmation in the meantime.
+    """
     where = [["topology", "==", topology]]
-    made: list[Operation] = [{"op": "delete", "table": CONFIRMATION, "where": where}]
+    operations: list[Operation] = [{"op": "delete", "table": CONFIRMATION, "where": where}]
     if waiting is None:
-        return made
+        return operations
     row = {"generation": waiting.generation}
     guard = {"op": "wait", "table": CONFIRMATION, "where": where, "timeout": 0, "until": "=="}
-    return [{**guard, "columns": list(row), "rows": [row]}, *made]
+    return [{**guard, "columns": list(row), "rows": [row]}, *operations]

@@ -1,4 +1,4 @@
-"""The connection to the intent database: its replica, its transactions, and why it is not reachable."""
+"""Replicate the intent database, run transactions on it, and explain connection failures."""
 
 from __future__ import annotations
 
@@ -39,29 +39,36 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 MAX_BACKOFF_MS = 2000
-"""Maximum back-off of reconnects. ovs' default is 8 s."""
+"""The maximum delay between attempts to reconnect. The default of the ovs library is 8 seconds."""
 
 PROBE_MS = int(scaled(1000))
-"""Probe interval with several servers: a silent one is probed after it, and left after as long again."""
+"""The inactivity probe interval for a database that has several servers.
+
+The client probes a silent server after one interval, and disconnects after a second interval.
+"""
 
 ENTITIES_PER_SECOND = 300
-"""Minimum speed of a transaction, which extends its timeout. The usual speed is 3,000."""
+"""A transaction's timeout grows by one second for this many entities.
+
+A transaction usually writes 3,000 entities per second.
+"""
 
 Transacted = Callable[[float, bool], None]
-"""Called after every transaction: its duration in seconds, and whether it succeeded."""
+"""A callback that receives the duration of a transaction in seconds and whether it succeeded."""
 
 
 class IntentIdl(ReplicaIdl):
-    """The replica.
+    """The in-memory replica of the intent database, which tracks the rows that change.
 
-    `touched`: rows of intent that changed since the last `take_touched()`, by UUID, with the changed columns;
-    None for a row added or deleted. `rewritten`: whether one of these was changed after it was added.
-    `unread`: whether anything changed since then, also where another database replaced this one, which sends
-    no row events. `without_majority`: whether a server reported to have no quorum since the replica was last
-    in step.
+    `touched` maps the UUID of each row that changed since the last `take_touched()` to its changed columns,
+    or to None if the row was added or deleted. `rewritten` is true if an added row has changed again.
+    `unread` is true after any change, including a replacement of the whole database, which causes no row
+    events. `without_majority` is true if a server has reported a loss of quorum since the replica was last up
+    to date.
 
-    With `only`, a host, it holds that host's topologies alone. The rows of a new one have to be requested:
-    until all have come the replica is `half`, and must not be read, reported from or written by.
+    If `only` names a host, the replica contains only that host's topologies, and must request the rows of
+    each new topology. `half` is true until all requested rows have arrived. During that time, the replica
+    must not be used for reads, reports or writes.
     """
 
     def __init__(self, remote: str, identity: Identity, only: str = "") -> None:
@@ -85,9 +92,10 @@ class IntentIdl(ReplicaIdl):
         self.reporting_host = ""
 
     def notify(self, event: str, row: Any, updates: Any = None) -> None:
-        """Called for each changed row, in the connection's thread, with the lock held.
+        """Record that a row was added, changed or deleted.
 
-        updates: on a change, a row of the changed columns' old values.
+        The ovs library calls this method in the connection's thread with the lock held. For a changed row,
+        `updates` contains the old values of the changed columns.
         """
         table = row._table.name
         self.tokens_touched |= table == TOKENS
@@ -104,7 +112,11 @@ class IntentIdl(ReplicaIdl):
 
     @without_collecting
     def run(self) -> bool:
-        """As ovs' own; where the server is lost, connects to the next at once."""
+        """Process the messages from the server, and return whether the replica has changed.
+
+        The reconnect delay is reset while the replica is up to date. If the server fails, the client
+        therefore tries the next server immediately.
+        """
         changed = super().run()
         self._follow_cluster()
         if self.state == idl.Idl.IDL_S_MONITORING:
@@ -121,7 +133,10 @@ class IntentIdl(ReplicaIdl):
         return changed
 
     def _follow_cluster(self) -> None:
-        """Reset the log index for another cluster, which would else look like a member that is behind."""
+        """Reset the minimum Raft log index if the server belongs to a different cluster than before.
+
+        Otherwise, the client would mistake the server for an outdated member of the old cluster.
+        """
         rows = self.server_tables["Database"].rows.values() if self.server_tables is not None else ()
         cluster = frozenset(id for row in rows if row.name == DATABASE for id in row.cid)
         if cluster and cluster != self._cluster:
@@ -129,9 +144,10 @@ class IntentIdl(ReplicaIdl):
 
     @property
     def followed(self) -> str:
-        """Identity of the database: the UUID of the member's cluster, or the remote where a relay gives none.
+        """Return an identifier of the replicated database.
 
-        '' for a file of this host alone.
+        The identifier is the cluster's UUID. A relay reports no UUID, so its address is used instead. A local
+        standalone database has the identifier ''.
         """
         if self._cluster:
             return str(next(iter(self._cluster)))
@@ -139,11 +155,11 @@ class IntentIdl(ReplicaIdl):
         return "" if remote.startswith(UNIX) else remote
 
     def has_ever_connected(self) -> bool:
-        """Whether the replica was ever complete."""
+        """Return whether the replica has been loaded completely at least once."""
         return self._was_whole
 
     def take_touched(self) -> dict[Any, set[str] | None]:
-        """Return `touched` and empty it. The lock must be held."""
+        """Return the rows that changed since the last call. The caller must hold the connection's lock."""
         touched, self.touched = self.touched, {}
         self.unread = self.rewritten = False
         return touched
@@ -154,7 +170,10 @@ class IntentIdl(ReplicaIdl):
 
 
 class IntentConnection(Client):
-    """on_change is called in the replica's thread, without the lock, after intent has changed."""
+    """A connection to the intent database that runs transactions and reports changes.
+
+    After a topology changes, the connection's thread calls `on_change` without holding the lock.
+    """
 
     def __init__(
         self,
@@ -175,9 +194,10 @@ class IntentConnection(Client):
         self.start()
 
     def execute(self, command: IntentCommand) -> Any:
-        """The result of a command, run as one transaction: the more entities, the later its deadline.
+        """Run a command as one transaction, and return the command's result.
 
-        Raises what the command raises, Unreachable, Conflict, ApplyError.
+        The timeout grows with the number of entities. Raises Unreachable, Conflict, ApplyError and the
+        command's own errors.
         """
         started, done = time.monotonic(), False
         try:
@@ -191,7 +211,11 @@ class IntentConnection(Client):
             self.on_transaction(time.monotonic() - started, done)
 
     def events(self) -> Iterator[Callable[[], None] | None]:
-        """Those of changed tokens, a deleted report of this host, coming guests, and changed intent."""
+        """Yield the callbacks that are due after the latest update of the replica.
+
+        There are callbacks for changed tokens, deleted reports of this host, incoming VMs and changed
+        topologies.
+        """
         report_lost, self.idl.report_lost = self.idl.report_lost, False
         if self.idl.in_step:
             touched, self.idl.tokens_touched = self.idl.tokens_touched, False
@@ -206,7 +230,10 @@ class IntentConnection(Client):
             yield self.on_change
 
     def _intent_changed(self) -> bool:
-        """True once for every batch of changes, also where a server came back with another database."""
+        """Return whether the topologies have changed since the last call.
+
+        The result is also true if a server has restarted with a different database.
+        """
         topologies = set(self.idl.tables[TOPOLOGY.name].rows)
         changed = not self.idl.announced or topologies != self._topologies
         self.idl.announced, self._topologies = True, topologies
@@ -214,13 +241,19 @@ class IntentConnection(Client):
         return changed
 
     def wait_for_replica(self) -> None:
-        """Wait until there is a replica, however old. Raises Unreachable. The lock must be held."""
+        """Wait until the replica has been loaded at least once, or raise Unreachable after the timeout.
+
+        The caller must hold the connection's lock.
+        """
         self.updated.wait_for(lambda: self.idl.has_ever_connected() or not self.is_running, self.timeout)
         if not (self.is_running and self.idl.has_ever_connected()):
             raise self.unreachable()
 
     def unreachable(self, consequence: str = "", seconds: float | None = None) -> Unreachable:
-        """The error after a timeout. seconds: its length, where it is not the usual."""
+        """Return an error that explains why the database is not reachable.
+
+        `seconds` is the timeout that expired, if that timeout differs from the default.
+        """
         remedy = (
             "start the database with 'vswitchctl up', and see the log of its ovsdb-server to find out why "
             "it stopped"
@@ -228,24 +261,25 @@ class IntentConnection(Client):
         if not self.remote.startswith(UNIX):
             remedy = "run 'vswitchctl db status' on a host that is a member of the database cluster"
         if not self.is_running:
-            why = "the connection to the database was closed"
+            reason = "the connection to the database was closed"
         elif self.idl.server_tables is not None and not self.idl.has_ever_connected():
-            why = (
+            reason = (
                 f"a server is listening, but it does not serve the database '{DATABASE}' with the schema "
                 "that this version of vswitchctl needs"
             )
         elif self.idl.without_majority:
             return self._without_majority(consequence)
         elif self.idl.identity.failure:
-            why, remedy = self.idl.identity.describe_failure("the server"), CERTIFICATE_REMEDY
+            reason, remedy = self.idl.identity.describe_failure("the server"), CERTIFICATE_REMEDY
         elif not self.idl.in_step:
-            why = "no server responds at that address"
+            reason = "no server responds at that address"
         elif has_lost_quorum(self.remote, DATABASE):
             return self._without_majority(consequence)
         else:
-            why = f"the server did not reply within {counted(seconds or self.timeout, 'second')}"
+            reason = f"the server did not reply within {counted(seconds or self.timeout, 'second')}"
         return Unreachable(
-            _sentences(f"the intent database at {self.remote} is not reachable: {why}", consequence), remedy
+            _sentences(f"the intent database at {self.remote} is not reachable: {reason}", consequence),
+            remedy,
         )
 
     def _without_majority(self, consequence: str) -> Unreachable:
@@ -266,12 +300,17 @@ class IntentConnection(Client):
         )
 
     def refusal(self, txn: Any) -> VswitchctlError:
-        """See `Client.refusal`. Raises ApplyError, Forbidden for rows that are not this host's."""
+        """Return the error for a rejected transaction that may be retried. See `Client.refusal`.
+
+        Raises Forbidden if this host may not write the rows. Other permanent failures raise ApplyError or
+        InternalError.
+        """
         if txn.commit() != txn.ERROR:
             return ApplyError("another client changed the intent database at the same time", "try again")
         error = json.loads(txn.get_error())
-        said = f"{error.get('error')}: {error.get('details', '')}"
-        if error.get("error") == "permission error":  # ovsdb-server(1), RBAC
+        reason = f"{error.get('error')}: {error.get('details', '')}"
+        # This error comes from role-based access control. See RBAC in ovsdb-server(1).
+        if error.get("error") == "permission error":
             raise Forbidden(
                 (
                     "this host is not a member of the database cluster, so the database allows this "
@@ -284,20 +323,22 @@ class IntentConnection(Client):
             )
         if error.get("error") != "constraint violation":
             raise ApplyError(
-                f"the intent database refused the change: {said}",
+                f"the intent database refused the change: {reason}",
                 "see the log of the intent database's ovsdb-server",
             )
         if " for index on " not in error.get("details", ""):
-            raise InternalError(f"the intent database refused the change: {said}")
+            raise InternalError(f"the intent database refused the change: {reason}")
         return Conflict(
-            f"the intent database refused the change: {said}", "rename the object that the error mentions"
+            f"the intent database refused the change: {reason}", "rename the object that the error mentions"
         )
 
 
 class IntentCommand:
-    """One transaction. entities: number stored or deleted, which extends the deadline.
+    """The base class for commands that change the intent database in one transaction.
 
-    row, revision: of the topology that it has written rows of; 0 where it has written none.
+    `entities` is the number of stored or deleted entities, which extends the timeout. `row` and `revision`
+    are the UUID and revision of the topology that the command wrote. `revision` is 0 if the command wrote no
+    topology.
     """
 
     entities: int = 0
@@ -306,7 +347,7 @@ class IntentCommand:
     revision: int = 0
 
     def run_idl(self, txn: Any) -> None:
-        """Compute the changes on the replica; runs again whenever another client was faster."""
+        """Add the command's changes to `txn`. This method runs again if another client commits first."""
         raise NotImplementedError
 
 

@@ -1,4 +1,4 @@
-"""The intent database: declared topologies, shared by all daemons through ovsdb-server."""
+"""Access the intent database, in which all daemons share the topologies through ovsdb-server."""
 
 from __future__ import annotations
 
@@ -11,26 +11,36 @@ from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 
 class IntentDatabase(TopologyStore, ReportStore):
-    """Topologies, host reports and API tokens in an OVSDB database, replicated into memory. Thread-safe.
+    """A thread-safe client for the topologies, host reports and API tokens in the OVSDB database.
 
-    It connects in the background, and reconnects when ovsdb-server returns. Meanwhile reads are served from
-    the replica; writes wait up to `timeout` seconds, then raise Unreachable.
+    The client replicates the database into memory, and connects and reconnects in the background. While the
+    client is disconnected, reads use the replica. Writes wait up to `timeout` seconds and then raise
+    Unreachable.
     """
 
     def tokens(self) -> Tokens:
-        """Every token by its id, as of the last change, at once. Raises Unreachable where none was read."""
+        """Return all API tokens by ID without blocking.
+
+        Raises Unreachable if the database was never loaded.
+        """
         if not self._connection.idl.has_ever_connected():
             raise self._connection.unreachable()
         return self._connection.tokens.tokens
 
     def watch_tokens(self, changed: Callable[[], None]) -> None:
-        """Set the callback for changed tokens, in the connection's thread: it must return at once."""
+        """Set the function to call when the API tokens change.
+
+        The function runs in the connection's thread and must return immediately.
+        """
         self._connection.on_tokens = changed
 
     def add_token(self, token: StoredToken) -> None:
-        """Store a token for `tokens`. Raises Conflict where the name is taken, Unreachable, ApplyError."""
+        """Store an API token.
+
+        Raises Conflict if the token's name is in use. Also raises Unreachable and ApplyError.
+        """
         self._connection.execute(AddTokenCommand(token))
 
     def remove_token(self, token_id: str) -> None:
-        """Delete a token from `tokens`. Raises NotFound, Unreachable, ApplyError."""
+        """Delete an API token. Raises NotFound, Unreachable and ApplyError."""
         self._connection.execute(RemoveTokenCommand(token_id))

@@ -28,9 +28,10 @@ from vswitchctl.model.views.api_requests import ACTING
 
 
 class DeleteTopologyCommand(IntentCommand):
-    """Delete a topology's row; ovsdb-server deletes what only it referred to. result: its last generation.
+    """Deletes a topology, and returns its last generation as the result.
 
-    Its history keeps the document. Raises NotFound, Conflict.
+    The command deletes the Topology row, and ovsdb-server then deletes the rows that are no longer
+    referenced. The history keeps the topology's document. Raises NotFound and Conflict.
     """
 
     def __init__(
@@ -42,7 +43,10 @@ class DeleteTopologyCommand(IntentCommand):
         expected_generation: int | None,
         unconfirmed: bool = False,
     ) -> None:
-        """count: number of the topology's entities. unconfirmed: see `IntentDatabase.write`."""
+        """Prepare to delete a topology that has `count` entities.
+
+        `unconfirmed` is true if the deletion is the automatic rollback of an unconfirmed change.
+        """
         self._replica = replica
         self._host = host
         self._by = ACTING.get()
@@ -59,7 +63,7 @@ class DeleteTopologyCommand(IntentCommand):
             self._replica.past(self._name),
         )
         if part is None and self._tried:
-            return  # the reply to the first run was lost
+            return  # An earlier attempt deleted the topology, but the server's reply was lost.
         if part is None:
             raise unknown_topology(self._name)
         generation = part.columns["generation"]

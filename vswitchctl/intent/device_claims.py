@@ -1,4 +1,4 @@
-"""Claims of topologies on hosts: no two may have the same device, conntrack zone or VNI. Pure."""
+"""Ensure that no two topologies reserve the same device, conntrack zone or VNI."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from vswitchctl.model.topology import Topology
 
 
 class Claims(dict[tuple[str, str], Part]):
-    """Claims of topologies: (host, what) -> its row."""
+    """Maps (host, resource name) to the database row with which a topology reserves that resource."""
 
     @classmethod
     def of(cls, topologies: Iterable[Part]) -> Claims:
@@ -21,43 +21,46 @@ class Claims(dict[tuple[str, str], Part]):
         return cls(((row.columns["host"], row.columns["device"]), row) for row in rows)
 
     def zones(self, home: str) -> set[tuple[str, int]]:
-        """(host, conntrack zone); the host is HOME where it is `home`."""
+        """Return the reserved (host, conntrack zone) pairs. The placeholder HOME replaces the name `home`."""
         return {(HOME if host == home else host, zone) for host, zone in self._of("zone")}
 
     def vnis(self) -> set[int]:
         return {vni for _, vni in self._of("vni")}
 
     def _of(self, wanted: str) -> Iterator[tuple[str, int]]:
-        for host, what in self:
-            kind, _, number = what.partition(":")
+        for host, resource in self:
+            kind, _, number = resource.partition(":")
             if kind == wanted:
                 yield host, int(number)
 
 
 def check_claims(topology: Topology, home: str, others: Claims) -> None:
-    """Raises Conflict where a device is claimed by another topology too, or twice by this one."""
-    own: dict[tuple[str, str], str] = {}
-    for place, what, entity in claims(topology):
+    """Raise Conflict if the topology uses a resource twice, or another topology already uses it."""
+    own_claims: dict[tuple[str, str], str] = {}
+    for place, resource, entity in claims(topology):
         host = place or home
-        if (host, what) in own:
+        if (host, resource) in own_claims:
             raise Conflict(
                 (
-                    f"topology '{topology.name}' uses {_spoken(what)} twice: for {own[host, what]} and for "
-                    f"{entity}"
+                    f"topology '{topology.name}' uses {_spoken(resource)} twice: for "
+                    f"{own_claims[host, resource]} and for {entity}"
                 ),
-                _another(what, entity),
+                _another(resource, entity),
             )
-        own[host, what] = entity
-        taken = others.get((host, what))
-        if taken is not None:
+        own_claims[host, resource] = entity
+        other_claim = others.get((host, resource))
+        if other_claim is not None:
             raise Conflict(
                 (
-                    f"topology '{taken.columns['topology']}' already uses {_spoken(what)} on host "
-                    f"'{host}' for its object {taken.columns['entity']}. Topology '{topology.name}' "
+                    f"topology '{other_claim.columns['topology']}' already uses {_spoken(resource)} on host "
+                    f"'{host}' for its object {other_claim.columns['entity']}. Topology '{topology.name}' "
                     f"cannot use the same resource for its object {entity}"
                 ),
                 ", or ".join(
-                    (_another(what, entity), f"destroy topology '{taken.columns['topology']}' first")
+                    (
+                        _another(resource, entity),
+                        f"destroy topology '{other_claim.columns['topology']}' first",
+                    )
                 ),
             )
 
@@ -74,7 +77,7 @@ def _spoken(what: str) -> str:
 
 
 def _another(what: str, entity: str) -> str:
-    """The remedy for a claim that is taken."""
+    """Return advice on how the user can resolve a conflict over a resource."""
     if what.partition(":")[0] in UDP_PORTS:
         return (
             "give the link or overlay another 'port' (all tunnels of a host that use the same UDP port "

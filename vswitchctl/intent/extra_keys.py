@@ -29,7 +29,8 @@ def keys_without_column(table: Table) -> dict[str, Any]:
         if codec is None and name not in stored_elsewhere:
             keys[name] = True
         elif codec is not None and codec.nested_keys:
-            model: Any = next(iter(get_args(field.annotation)), field.annotation)  # `Log | None` gives `Log`.
+            # Unwrap an optional type, so that `Log | None` becomes `Log`.
+            model: Any = next(iter(get_args(field.annotation)), field.annotation)
             if nested_keys := model.model_fields.keys() - codec.nested_keys:
                 keys[name] = nested_keys
     return keys

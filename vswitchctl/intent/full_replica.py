@@ -1,7 +1,8 @@
-"""On-demand full replica of the intent database, dropped when idle.
+"""Load a full replica of the intent database on demand, and close the replica when it is idle.
 
-A daemon needs only its host's topologies, and those of a thousand hosts would cost it memory and time at each
-change. Lists of all topologies need the rest, and so do writes: devices and numbers are claimed among all.
+A daemon normally needs only its own host's topologies. Replicating the topologies of a thousand hosts would
+cost memory, and time at every change. The full replica is needed to list all topologies. Writes also need the
+full replica, because devices and allocated numbers must be unique across topologies.
 """
 
 from __future__ import annotations
@@ -20,26 +21,30 @@ from vswitchctl.model.state.intent import Stored, Unconfirmed
 from vswitchctl.time_scale import scaled
 
 IDLE_SECONDS = 300.0
-"""Time after the last call until the replica is dropped."""
+"""The full replica is closed after this many seconds without a call."""
 
 LOAD_SECONDS = scaled(120.0)
-"""Timeout of the first call while the server is reachable: a thousand hosts' topologies take a minute."""
+"""The seconds to wait for the full replica to load. The topologies of a thousand hosts take a minute."""
 
 
 READS = frozenset({"read", "migrations"})
-"""Calls that this host's own replica answers while no server is there to load the full one from."""
+"""The methods in this set fall back to this host's partial replica if the full replica cannot be loaded."""
 
 WRITES = frozenset({"write", "write_entities"})
-"""Calls that return what is stored, and only once this host's own replica has it."""
+"""The methods in this set return only after the written topology has reached this host's own replica."""
 
 
 class WholeIntent:
-    """See `IntentDatabase` for each call. Thread-safe."""
+    """A thread-safe proxy for `IntentDatabase` that loads the topologies of all hosts on demand."""
 
     def __init__(
         self, own: IntentDatabase, connect: Callable[[], IntentDatabase], idle: float = IDLE_SECONDS
     ) -> None:
-        """own: the replica that this host is configured from; it has a write before the call returns."""
+        """Create the proxy without loading the full replica.
+
+        `own` is the partial replica from which this host is configured. A write returns only after `own` has
+        received the change.
+        """
         self._own = own
         self._connect = connect
         self._idle = idle
@@ -56,11 +61,11 @@ class WholeIntent:
 
     @property
     def open(self) -> bool:
-        """Whether the full replica exists now."""
+        """Return whether the full replica is currently open."""
         return self._there is not None
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        """Every other call of `IntentDatabase`, made on the full replica."""
+        """Forward all other methods of `IntentDatabase` to the full replica."""
         if name.startswith("_"):
             raise AttributeError(name)
         replica = self._known if name in READS else self._all
@@ -73,10 +78,10 @@ class WholeIntent:
         return call
 
     def _seen(self, stored: Stored) -> Stored:
-        """Wait for the own replica: the loop's next pass must have the write."""
+        """Wait until this host's own replica has the written topology, so the next reconcile pass sees it."""
         if stored.concerns(self._own.host):
             self._own.wait_until(
-                lambda found: found is not None and found.generation >= stored.generation,
+                lambda replicated: replicated is not None and replicated.generation >= stored.generation,
                 stored.topology.name,
             )
         return stored
@@ -89,17 +94,21 @@ class WholeIntent:
             before = database.read().get(name)
             database.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
         generation = before.generation if before is not None else 0
-        self._own.wait_until(lambda found: found is None or found.generation != generation, name)
+        self._own.wait_until(
+            lambda replicated: replicated is None or replicated.generation != generation, name
+        )
 
     def hosts(self) -> Mapping[str, StoredHost]:
         with self._known() as database:
-            found = dict(database.hosts())
-        if self._own.host in found:  # this host uses its own replica, which may have another server
-            found[self._own.host] = replace(found[self._own.host], database=self._own.followed)
-        return found
+            hosts = dict(database.hosts())
+        # Report the database of this host's own replica, which may use a different server than the full
+        # replica.
+        if self._own.host in hosts:
+            hosts[self._own.host] = replace(hosts[self._own.host], database=self._own.followed)
+        return hosts
 
     def close(self) -> None:
-        """Disconnect. Calls after this raise Unreachable."""
+        """Close the full replica. Later calls raise Unreachable."""
         with self._lock:
             self._closed = True
             database, self._there = self._there, None
@@ -110,7 +119,7 @@ class WholeIntent:
 
     @contextmanager
     def _known(self) -> Iterator[IntentDatabase]:
-        """The full replica; while no server is there to load it from, this host's own."""
+        """Provide the full replica, or this host's partial replica if the full replica cannot be loaded."""
         with self._all() as database:
             yield self._own if self._own.cut_off and not database.loaded else database
 
@@ -143,15 +152,18 @@ class WholeIntent:
 
     def _expire(self) -> None:
         with self._lock:
-            left = self._idle if self._users else self._used + self._idle - time.monotonic()
+            remaining = self._idle if self._users else self._used + self._idle - time.monotonic()
             if self._closed or self._there is None:
                 return
-            if left > 0:
-                self._expire_in(left)
+            if remaining > 0:
+                self._expire_in(remaining)
                 return
             database, self._there = self._there, None
         database.close()
 
 
 Database = IntentDatabase | WholeIntent
-"""The intent database with every topology: a host that has it for itself needs no second replica."""
+"""A database client that can access every topology.
+
+A host that does not share its database needs no second replica, and uses `IntentDatabase` directly.
+"""

@@ -1,10 +1,12 @@
-"""History of a topology: each generation as an RFC 7396 merge patch of the next one. Pure.
+"""Represent the history of a topology as a chain of JSON merge patches (RFC 7396).
 
-Each generation but the last stores the patch that turns the next one's document into its own, so the size is
-that of the change, however large the topology. A document is the current one, patched backwards.
+Each older generation stores the patch that restores its document from the next generation. The size of a
+patch depends on the change and not on the size of the topology. To restore a generation, apply the patches
+backwards from the current document.
 
-A document is plain data here, a `Form`: names in mappings, links by their names, so that a patch has only
-what differs. JSON has no order of names, and files do: where patching leaves another, the patch has it.
+Patches work on a `Form`, which is a topology document as plain dictionaries. All entities, including links,
+are keyed by name, so a patch contains only the differences. JSON objects are unordered, so a patch also
+records the order of the names if merging would produce the wrong order.
 """
 
 from __future__ import annotations
@@ -27,18 +29,31 @@ from vswitchctl.topology.change_set import (
 )
 
 Form = dict[str, Any]
-"""{'topology': ..., 'sources': ...}; {} for a topology that does not exist."""
+"""A topology document as a dictionary with the keys 'topology' and 'sources'.
+
+An empty dictionary represents a topology that does not exist.
+"""
 
 Patch = dict[str, Any]
-"""{'merge': an RFC 7396 patch of a Form, 'order': '/'-separated path -> names in their order}."""
+"""The difference between two topology documents.
+
+The key 'merge' contains an RFC 7396 patch. The optional key 'order' maps a path such as 'topology/nodes' to
+the ordered names at that path.
+"""
 
 GENERATIONS_KEPT: Final = 50
-"""Maximum per topology. Some weeks of a person's work, some hours of a program's. An apply that moves every
-line of a file of 10,000 endpoints leaves some 200 kB, so at worst a topology's history takes 10 MB of a
-daemon."""
+"""The maximum number of generations in the history of one topology.
+
+This limit covers some weeks of manual changes or some hours of automated changes. Moving every line of a file
+with 10,000 endpoints produces a patch of about 200 kB. A topology's history therefore uses at most about 10
+MB of a daemon's memory.
+"""
 
 DESTROYED_KEPT: Final = 20
-"""Maximum number of destroyed topologies with a history, the latest. Each takes a whole document."""
+"""Only this many of the most recently destroyed topologies keep their history.
+
+Each such history stores a complete topology document.
+"""
 
 NOUNS: Final = {
     "hosts": "host",
@@ -47,14 +62,17 @@ NOUNS: Final = {
 }  # fmt: skip
 
 MAX_SOURCE_LOOKUPS: Final = 1000
-"""If more sources change, copying all stored sources is faster than looking each source up."""
+"""Above this number of changed source locations, one copy of all locations is faster than single lookups."""
 
 MAX_SUMMARY_ITEMS: Final = 4
-"""Maximum number of changes that a summary lists."""
+"""The summary of a generation lists at most this many changes."""
 
 
 def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
-    """The Form of a document. Parallel links differ by their order. Uplinks without a LAN have ''."""
+    """Convert a topology and its source locations to plain dictionaries that can be patched.
+
+    Parallel links are distinguished by their order. An uplink without a LAN gets the value '' for `lan`.
+    """
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if topology.links:
         data["links"] = dict(zip(named_entities(topology, "links"), data["links"], strict=True))
@@ -65,7 +83,10 @@ def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
 
 
 def outline_of(topology: Topology) -> Form:
-    """A Form with what `contents` counts: enough for the summary of a first generation, and its way back."""
+    """Return a partial document that contains only the networks, nodes and links.
+
+    These sections are enough to summarize a topology's first generation and to build its undo patch.
+    """
     sections = {"networks": topology.networks, "nodes": topology.nodes, "links": topology.links}
     return {"topology": sections, "sources": {}}
 
@@ -73,10 +94,10 @@ def outline_of(topology: Topology) -> Form:
 def forms_of(
     change: ChangeSet, before: Stored, after: Topology, ordered: Collection[str] = SECTIONS
 ) -> tuple[Form, Form]:
-    """Return the forms before and after a change, reduced to the entities and sources of the change.
+    """Return the documents before and after a change, reduced to the entries that the change affects.
 
-    The forms also list the names of the unchanged entities in the `ordered` sections. A patch between the
-    forms can therefore restore the order of these sections.
+    The documents also list the names of the unchanged entities in the `ordered` sections. A patch between the
+    documents can therefore restore the order of these sections.
     """
     return (
         _reduced_form(change, before.topology, _old_sources(change, before), ordered),
@@ -101,14 +122,18 @@ def _reduced_form(
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
         dumped = form_of(ChangeSet({section: changed}).applied(empty), {})["topology"].get(section, {})
-        # The placeholder is equal in both forms, so it never appears in a patch.
+        # An unchanged entity has the same placeholder in the old and the new document, so the placeholder
+        # never appears in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
         form["topology"][section] = placeholders | dict(zip(changed, dumped.values(), strict=True))
     return form
 
 
 def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
-    """Topology and sources. Raises pydantic.ValidationError where this version takes no such document."""
+    """Convert a document from plain dictionaries back to a topology and its source locations.
+
+    Raises pydantic.ValidationError if this version of vswitchctl does not accept the document.
+    """
     data = dict(form["topology"])
     if "links" in data:
         data["links"] = list(data["links"].values())
@@ -118,15 +143,16 @@ def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
 
 
 def _with_lan(node: Form) -> Form:
-    """A node for the model. Uplinks from before schema 1.21, when none shared a LAN, have no `lan`."""
+    """Convert the stored `lan` value of an uplink to the value that the model expects.
+
+    Uplinks from before schema 1.21 have no `lan` key and never share a LAN. Other nodes are returned
+    unchanged.
+    """
     return {**node, "lan": node.get("lan", SEPARATE) or None} if node["kind"] == "uplink" else node
 
 
-# -- patches -----------------------------------------------------------------------------------------
-
-
 def difference(source: Form, target: Form) -> Patch:
-    """The patch that turns `source` into `target`."""
+    """Return the patch that turns `source` into `target`."""
     order: dict[str, list[str]] = {}
     return _patch(_difference(source, target, (), order), order)
 
@@ -140,12 +166,12 @@ def _difference(
 ) -> Form:
     merge: Form = {key: None for key in source if key not in target}
     for key, value in target.items():
-        there = source.get(key)
-        if isinstance(value, dict) and isinstance(there, dict):
-            below = _difference(there, value, (*path, key), order)
-            if below:
-                merge[key] = below
-        elif key not in source or value != there:
+        old_value = source.get(key)
+        if isinstance(value, dict) and isinstance(old_value, dict):
+            nested_patch = _difference(old_value, value, (*path, key), order)
+            if nested_patch:
+                merge[key] = nested_patch
+        elif key not in source or value != old_value:
             merge[key] = value
     if _has_order(path) and list(target) != [
         *(key for key in source if key in target),
@@ -156,7 +182,7 @@ def _difference(
 
 
 def _has_order(path: tuple[str, ...]) -> bool:
-    """Whether the mapping at a path has names in the order of a file: sections, and a node's interfaces."""
+    """Return whether the key order at `path` matters, as it does for sections and a node's interfaces."""
     match path:
         case ("topology", _):
             return True
@@ -166,19 +192,19 @@ def _has_order(path: tuple[str, ...]) -> bool:
 
 
 def patched(source: Form, patch: Patch) -> Form:
-    """Apply a patch of `difference`; `source` stays as it is."""
+    """Return the result of applying a patch to `source`, without modifying `source`."""
     target: Form = _merged(source, patch["merge"])
     for path, names in patch.get("order", {}).items():
-        *above, last = path.split("/")
-        holder = target
-        for key in above:
-            holder = holder[key]
-        holder[last] = {name: holder[last][name] for name in names}
+        *parent_keys, last = path.split("/")
+        parent = target
+        for key in parent_keys:
+            parent = parent[key]
+        parent[last] = {name: parent[last][name] for name in names}
     return target
 
 
 def _merged(target: Any, patch: Any) -> Any:
-    """RFC 7396 section 2, on a copy. Path and names of the patch are those of the document."""
+    """Apply a JSON merge patch to a copy of `target`, as specified in RFC 7396 section 2."""
     if not isinstance(patch, dict):
         return patch
     result = dict(target) if isinstance(target, dict) else {}
@@ -191,7 +217,10 @@ def _merged(target: Any, patch: Any) -> Any:
 
 
 def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Patch:
-    """Return the patch that undoes a change. The forms come from `forms_of` with the same `ordered`."""
+    """Return the patch that undoes a change.
+
+    `old` and `new` must come from a call of `forms_of` with the same argument `ordered`.
+    """
     patch = difference(new, old)
     incomplete = {f"topology/{section}" for section in SECTIONS if section not in ordered}
     order = {path: names for path, names in patch.get("order", {}).items() if path not in incomplete}
@@ -199,7 +228,10 @@ def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Pat
 
 
 def undo_of_move(former: Patch, change: ChangeSet, before: Stored) -> Patch:
-    """Return `former`, the patch that leads back from `before`, adapted to a change of sources only."""
+    """Adapt an undo patch to a change that only moves entities to other lines or files.
+
+    `former` is the patch that restores the previous generation from the stored topology `before`.
+    """
     if former["merge"].get("sources", {}) is None:
         return former
     old_sources = _old_sources(change, before)
@@ -207,11 +239,8 @@ def undo_of_move(former: Patch, change: ChangeSet, before: Stored) -> Patch:
     return {**former, "merge": {**former["merge"], "sources": sources | former["merge"].get("sources", {})}}
 
 
-# -- storage format ----------------------------------------------------------------------------------
-
-
 def packed(patch: Patch) -> str:
-    """A patch as text for OVSDB: deflated JSON in base64."""
+    """Encode a patch for storage in OVSDB as compressed JSON in base64."""
     text = json.dumps(patch, ensure_ascii=False, separators=(",", ":"))
     return base64.b64encode(zlib.compress(text.encode())).decode()
 
@@ -221,24 +250,29 @@ def unpacked(text: str) -> Patch:
     return patch
 
 
-# -- summaries ---------------------------------------------------------------------------------------
-
-
 def summary(before: Form, after: Form) -> str:
-    """Changes in one line: 'node web3 added, 2 links added, ACL web changed'. Contents where one is empty."""
+    """Summarize a change in one line, such as 'node web3 added, 2 links added, ACL web changed'.
+
+    If the topology was created or destroyed, the summary counts its networks, nodes and links.
+    """
     old, new = before.get("topology", {}), after.get("topology", {})
     if not old or not new:
         return contents(old or new)
-    said = [
+    descriptions = [
         text for section in NOUNS for text in _changes(section, old.get(section, {}), new.get(section, {}))
     ]
-    said += [f"{name} changed" for name in ("description", "expect") if old.get(name) != new.get(name)]
-    more = len(said) - MAX_SUMMARY_ITEMS
-    return ", ".join(said[:MAX_SUMMARY_ITEMS]) + (f", and {more} more" if more > 0 else "") or "order changed"
+    descriptions += [
+        f"{name} changed" for name in ("description", "expect") if old.get(name) != new.get(name)
+    ]
+    more = len(descriptions) - MAX_SUMMARY_ITEMS
+    return (
+        ", ".join(descriptions[:MAX_SUMMARY_ITEMS]) + (f", and {more} more" if more > 0 else "")
+        or "order changed"
+    )
 
 
 def contents(topology: Mapping[str, Any]) -> str:
-    """Contents in one line: '2 networks, 5 nodes, 4 links'."""
+    """Describe the size of a topology in one line, such as '2 networks, 5 nodes, 4 links'."""
     counts = ((section, len(topology.get(section, ()))) for section in ("networks", "nodes", "links"))
     return ", ".join(counted(count, NOUNS[section]) for section, count in counts)
 
@@ -250,12 +284,12 @@ def _changes(section: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> It
 
 
 def _said(section: str, names: Iterable[str], what: str) -> Iterator[str]:
-    found = list(names)
-    if len(found) == 1:
-        name = found[0].partition(" ")[0]
+    changed_names = list(names)
+    if len(changed_names) == 1:
+        name = changed_names[0].partition(" ")[0]
         yield f"{NOUNS[section]} {name} {what}"
-    elif found:
-        yield f"{counted(len(found), NOUNS[section])} {what}"
+    elif changed_names:
+        yield f"{counted(len(changed_names), NOUNS[section])} {what}"
 
 
 def entity_summary(change: ChangeSet, before: Topology) -> str:

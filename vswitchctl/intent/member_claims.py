@@ -1,9 +1,9 @@
-"""Decide whose rows count if several hosts claim the same VM, MAC address, IP address, name or zone.
+"""Resolve conflicts between hosts that claim the same VM, address, name or conntrack zone.
 
-The holder of a VM is the host that has its lock, or the host to which the VM was handed over
-(`member_notes.py`). If the holder fails, another host claims the VM with a lower value of `Member.since`. The
-claim takes effect after TAKEOVER_TIMEOUT, unless the holder disputes it. Without a lock, as in the rows of
-older versions, the lowest value of `since` counts.
+The holder of a VM is the host that has locked the VM, or the host to which the VM was handed over (see
+`member_notes.py`). If the holder fails, another host claims the VM by writing a lower sequence number in
+`Member.since`. The claim takes effect after TAKEOVER_TIMEOUT, unless the holder disputes it. Older versions
+write no locks. If a VM has no lock, the host with the lowest sequence number wins.
 """
 
 from __future__ import annotations
@@ -23,18 +23,24 @@ from vswitchctl.model.topology import Interface, Vm
 from vswitchctl.time_scale import scaled
 
 TAKEOVER_TIMEOUT = scaled(10.0)
-"""The seconds that the holder of a VM has to dispute another host's claim."""
+"""The host that owns a VM has this many seconds to dispute another host's claim on the VM."""
 
 _PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
 _NOT_IN_TOPOLOGY, _NOT_THE_HOLDER = 1 << 10, 1 << 11
-"""A row gets these penalties for using what another VM has locked, or for coming from the wrong host. Rows
-with a lower sum are admitted first, and `topology/members.py` refuses the later of two conflicting NICs."""
+"""Penalties lower the priority of a NIC report that uses another VM's values or comes from the wrong host.
+
+Reports with a lower total penalty are accepted first. If two NICs conflict, `topology/members.py` refuses the
+later NIC.
+"""
 
 _ABOVE_ANY_SINCE = 1 << 64
 
 
 class Takeover(NamedTuple):
-    """A claim by `host` that `holder` has failed. Each new holder gets the full timeout to dispute it."""
+    """An attempt by `host` to take over a VM because its owner, the host `holder`, seems to have failed.
+
+    If the owner changes, the new owner gets the full timeout to dispute the takeover.
+    """
 
     topology: str
     domain: str
@@ -44,9 +50,10 @@ class Takeover(NamedTuple):
 
 
 class TakeoverClock:
-    """Remembers when this replica first saw each takeover. The connection's lock must be held.
+    """Tracks when each attempt to take over a VM from a failed host takes effect.
 
-    `wake_after` is called with the seconds after which a new takeover is due.
+    The timeout starts when this replica first sees the attempt. `wake_after` is then called with the length
+    of the timeout in seconds. Callers must hold the connection's lock.
     """
 
     def __init__(self) -> None:
@@ -55,14 +62,17 @@ class TakeoverClock:
         self._previous: dict[Takeover, float] | None = None
 
     def begin_round(self) -> None:
-        """Start a new round, and forget the takeovers for which the last round did not call `due_at`."""
+        """Start a new evaluation of the VM takeovers.
+
+        A takeover is forgotten if the previous evaluation did not pass it to `due_at`.
+        """
         self._previous, self._due = self._due, {}
 
     def due_at(self, takeover: Takeover) -> float:
-        """Return the monotonic time at which a takeover takes effect unless it is disputed.
+        """Return the monotonic time at which the takeover of a VM takes effect unless it is disputed.
 
-        Takeovers that exist before the first round are due at once. A restart of the daemon therefore does
-        not interrupt a recovered VM.
+        Takeovers that already exist when the daemon starts take effect immediately. A restart of the daemon
+        therefore does not interrupt a recovered VM.
         """
         if takeover not in self._due:
             if self._previous is None or takeover in self._previous:
@@ -74,7 +84,7 @@ class TakeoverClock:
 
 
 class Claims:
-    """Decides which member rows of one topology count.
+    """Validates and ranks the NIC reports (Member rows) that the hosts have written for one topology.
 
     `hosts` contains the hosts of the topology, and is empty if any host may take part. `local_nics` contains
     the rows of the local host in all topologies, in the form that `nic_identities` returns.
@@ -100,15 +110,19 @@ class Claims:
                 self._refuse(row, reason)
             else:
                 self.by_domain[row.domain].append(row)
-        for domain, of_domain in self.by_domain.items():
-            self.holders[domain] = self._holder(of_domain)
-            self._rank_hosts(of_domain, self.holders[domain])
+        for domain, domain_rows in self.by_domain.items():
+            self.holders[domain] = self._holder(domain_rows)
+            self._rank_hosts(domain_rows, self.holders[domain])
         self._rank_conflicts()
         self.rows = sorted(self._penalties, key=lambda row: (self._penalties[row], row.since, row))
-        """The valid rows, with the rows that take precedence first."""
+        """This list contains the valid Member rows, from the highest priority to the lowest priority."""
 
     def members(self) -> tuple[Member, ...]:
-        """Return the rows for `with_members`. A row that is overridden gets a higher value of `since`."""
+        """Return the Member rows to add to the topology.
+
+        A row that lost a conflict gets a higher sequence number in `since`, so that it sorts after the
+        winning row.
+        """
         return tuple(
             row._replace(since=row.since + penalty * _ABOVE_ANY_SINCE) if penalty else row
             for row, penalty in sorted(self._penalties.items())
@@ -139,7 +153,7 @@ class Claims:
         return not self._hosts or host in self._hosts
 
     def _rank_hosts(self, rows: Sequence[Member], holder: str) -> None:
-        """Rank the rows of a VM so that the holder's rows come first.
+        """Rank the NIC reports of a VM so that the reports from its owner, the host `holder`, come first.
 
         Another host may add a NIC only if the VM has migrated to that host.
         """
@@ -163,7 +177,7 @@ class Claims:
             )
 
     def _destinations(self, row: Member) -> set[str]:
-        """Return the hosts to which the VM of a row has migrated from the row's host."""
+        """Return the hosts to which a VM has migrated since it left `row.host`."""
         targets = {move.host: move.to for move in self._moves if move.node == row.name}
         hosts, host = set[str](), row.host
         while host in targets:
@@ -172,7 +186,7 @@ class Claims:
         return hosts
 
     def _rank_conflicts(self) -> None:
-        """Give a penalty to each row that uses a value which another VM has locked and still uses."""
+        """Lower the priority of each NIC whose address, name or zone another VM has locked and still uses."""
         users = defaultdict[str, list[Member]](list)
         for row in self._penalties if self._notes.locks else ():
             if row.host == self.holders[row.domain]:
@@ -203,12 +217,15 @@ class Claims:
 
 
 def earliest_since(rows: Iterable[Member]) -> dict[str, int]:
-    """Return the lowest value of `since` for each host that has one of the rows."""
+    """Return the lowest sequence number (`Member.since`) that each host has reported in `rows`."""
     return {row.host: row.since for row in sorted(rows, key=lambda row: -row.since)}
 
 
 def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
-    """Return the rows by (domain, MAC address). A topology names a domain by its UUID or by its name."""
+    """Index the rows by (domain UUID, MAC address) and by (domain name, MAC address).
+
+    Both keys are needed because a topology can refer to a libvirt domain by UUID or by name.
+    """
     return {(domain.lower(), row.mac): row for row in rows for domain in (row.domain, row.name)}
 
 

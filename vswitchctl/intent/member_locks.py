@@ -1,4 +1,7 @@
-"""Compute the locks, handovers and disputes that a host should have in table Member (`member_notes.py`)."""
+"""Compute the records with which a host locks its VMs, hands them over and disputes takeovers.
+
+`member_notes.py` describes how these records are stored in table Member.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,10 @@ from vswitchctl.intent.member_notes import LOCK, Note, Notes, dispute_note, hand
 
 @dataclass(frozen=True, slots=True)
 class OwnNotes:
-    """The inputs from which the notes of one host in one topology are computed.
+    """Computes the VM ownership records (notes) that one host should write for one topology.
 
-    `claims` ranks the rows as they will be after this host's transaction. `places` maps each domain to its
-    current host in the topology. `running` contains the domains that are active on this host.
+    `claims` ranks the NIC reports as they will be after this host's transaction. `places` maps each libvirt
+    domain to its current host in the topology. `running` contains the domains that are active on this host.
     """
 
     host: str
@@ -25,14 +28,14 @@ class OwnNotes:
     running: Collection[str]
 
     def desired(self) -> set[Note]:
-        """Return the notes that the host should have."""
+        """Return the locks, handovers and disputes that this host should have in the database."""
         handovers = {note.domain: note for note in self._handovers()}
         return {*handovers.values(), *self._locks(handovers), *self._disputes()}
 
     def _handovers(self) -> Iterator[Note]:
-        """Hand over each VM that this host has held and no longer reports.
+        """Yield a handover record for each VM that this host owned and no longer reports.
 
-        The host keeps its locks, because any other host could take a lock in the moment after its release.
+        The host keeps its locks, because any other host could acquire a lock as soon as it is released.
         """
         for domain, rows in self.claims.by_domain.items():
             chain, hosts = self.notes.chain(domain), {row.host for row in rows}
@@ -48,28 +51,28 @@ class OwnNotes:
                 )
 
     def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
-        """Return the locks that this host should have.
+        """Return the locks that this host should hold on VMs and their names, addresses and zones.
 
-        The host keeps a lock while the lock's VM uses the subject. The host adds a lock for each subject that
-        one of its NICs uses first.
+        The host keeps a lock while the VM still uses the locked value. The host adds a lock if one of its
+        NICs is the first user of a value.
         """
-        kept, new, seen = dict[str, Note](), dict[str, Note](), set[str]()
+        retained_locks, new_locks, seen = dict[str, Note](), dict[str, Note](), set[str]()
         for row in self.claims.rows:
             holds = row.host == self.host == self.claims.holders[row.domain]
             for subject in lock_subjects(row):
                 lock = Note(self.host, self.topology, LOCK, subject, row.domain)
                 existing = self.notes.locks.get(subject)
                 if existing == lock and (row.host == self.host or row.domain in handovers):
-                    kept[subject] = lock
+                    retained_locks[subject] = lock
                 elif holds and subject not in seen and (existing is None or existing.host == self.host):
-                    new[subject] = lock
+                    new_locks[subject] = lock
                 seen.add(subject)
-        return (new | kept).values()
+        return (new_locks | retained_locks).values()
 
     def _disputes(self) -> Iterator[Note]:
-        """Dispute each takeover of a VM that this host still holds, or that is active on this host.
+        """Yield a dispute for each attempt to take over a VM that this host owns or runs.
 
-        The destination of a migration thus has its disputes in place before it becomes the holder.
+        The destination host of a migration thus disputes takeovers even before it owns the VM.
         """
         for domain, rows in self.claims.by_domain.items():
             since, chain = earliest_since(rows), self.notes.chain(domain)

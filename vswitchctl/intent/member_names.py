@@ -1,8 +1,8 @@
-"""Rank the domains that have the same name in a network. NETWORK/DOMAIN matches the first domain.
+"""Rank the VMs that share a name in a network. The reference NETWORK/DOMAIN matches the first VM.
 
-The order is stored in `Member.name_rank`, so all hosts agree on the order and it survives a restart. The
-order depends neither on clocks nor on the age of a VM. A renamed domain ranks after the domains that already
-have its new name.
+The order is stored in `Member.name_rank`, so it is the same on all hosts and survives a restart. The order
+depends neither on clocks nor on the age of a VM. A renamed VM ranks after the VMs that already have its new
+name.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 from vswitchctl.model.state.members import JoiningNic, Member
 
 MAX_NAME_RANK: Final = 1 << 62
-"""The limit for a rank that is computed from another host's row, which may hold any 64-bit integer."""
+"""Ranks from other hosts are capped at this value, because a host can write any 64-bit integer."""
 
 
 def _name_of(nic: JoiningNic) -> tuple[str, str]:
@@ -22,7 +22,7 @@ def _name_of(nic: JoiningNic) -> tuple[str, str]:
 
 
 class NameRanks:
-    """Computes the ranks for the rows that one host is about to write in one topology."""
+    """Ranks the VMs that share a name, for the NIC reports that one host writes in one topology."""
 
     def __init__(
         self, host: str, reported: Collection[Member], known: Iterable[Member], nics: Iterable[JoiningNic]
@@ -44,14 +44,18 @@ class NameRanks:
                 self._ranks[name].setdefault(row.domain, row.name_rank)
 
     def rank(self, nic: JoiningNic) -> int:
-        """Return the rank of a NIC's domain. A domain keeps its position in the order until it is renamed."""
+        """Return the rank of a NIC's VM among the VMs with the same name.
+
+        A VM keeps its position in the order until it is renamed.
+        """
         ranks = self._ranks[_name_of(nic)]
-        others = [rank for domain, rank in ranks.items() if domain != nic.domain]
-        own = ranks.get(nic.domain)
-        if own is None:
-            own = min(max(others, default=-1), MAX_NAME_RANK) + 1
-        elif all(rank > own for rank in others):
-            # No host can write a rank below 0, and the locks decide between equal ranks.
-            own = 0
-        ranks[nic.domain] = own
-        return own
+        other_ranks = [rank for domain, rank in ranks.items() if domain != nic.domain]
+        own_rank = ranks.get(nic.domain)
+        if own_rank is None:
+            own_rank = min(max(other_ranks, default=-1), MAX_NAME_RANK) + 1
+        elif all(rank > own_rank for rank in other_ranks):
+            # The first VM takes rank 0, because no host can write a lower rank. If two VMs have the same
+            # rank, the database locks decide which VM gets the name.
+            own_rank = 0
+        ranks[nic.domain] = own_rank
+        return own_rank

@@ -1,11 +1,15 @@
-"""Notes are rows of table Member that say which host holds a VM that joined a network by its name.
+"""Record which host owns each VM that joined a network through libvirt.
+
+The records are called notes, and are stored as rows of table Member. A note is a lock, a handover or a
+dispute.
 
 A host can write anything into its own rows, so no column proves which of two rows came first. A row's UUID
-can prove it, because ovsdb-server refuses to insert a UUID that already exists (ovsdb-server(7), section
-5.2.1). RBAC prevents other hosts from deleting the row. A lock is therefore a row whose UUID is a hash of the
-locked value.
+can prove the order, because ovsdb-server refuses to insert a UUID that already exists (ovsdb-server(7),
+section 5.2.1). RBAC prevents other hosts from deleting the row. A lock is therefore a row whose UUID is a
+hash of the locked value.
 
-Notes have no network. Older versions ignore such rows, so notes need no change of the schema.
+The column `network` of a note is empty. Older versions ignore such rows, so notes need no change of the
+schema.
 """
 
 from __future__ import annotations
@@ -21,19 +25,19 @@ from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.state.members import Member
 
 LOCK, HANDOVER, DISPUTE, VOID = "lock", "handover", "dispute", "void"
-"""The kinds of notes. A lock is void if its row has another UUID than the hash of its subject."""
+"""The kinds of VM ownership records. A lock is void unless its UUID is the hash of the locked value."""
 
 VM, MAC, ADDRESS, NAME, ZONE = "vm", "mac", "address", "name", "zone"
-"""The first word of a lock's subject."""
+"""The kinds of values that a host can lock. The name of each lock begins with one of these words."""
 
 _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 
 
 class Note(NamedTuple):
-    """A statement of `host` about the VM with the UUID `domain`.
+    """A record that `host` has written about the ownership of the VM with the UUID `domain`.
 
-    A lock reserves its subject for the VM. A handover passes the VM on to `other_host`. A dispute says that
-    `host` is alive, although `other_host` claims the VM as if `host` had failed.
+    A lock reserves the value `subject` for the VM. A handover passes the VM on to `other_host`. A dispute
+    states that `host` is still running, although `other_host` claims the VM as if `host` had failed.
     """
 
     host: str
@@ -44,7 +48,7 @@ class Note(NamedTuple):
     other_host: str = ""
 
     def insertion(self) -> Operation:
-        """Return the operation that writes the note."""
+        """Return the OVSDB operation that inserts this note into table Member."""
         row = {
             "host": self.host, "topology": self.topology, "problem": self.kind, "name": self.domain,
             "domain": f"{self.topology} {self.subject}", "portgroup": self.other_host,
@@ -53,7 +57,7 @@ class Note(NamedTuple):
         return {"op": "insert", "table": MEMBER, "row": row, **row_id}
 
     def deletion(self) -> Operation:
-        """Return the operation that deletes the note."""
+        """Return the OVSDB operation that deletes this note from table Member."""
         columns = {"host": self.host, "domain": f"{self.topology} {self.subject}", "network": ""}
         return {
             "op": "delete",
@@ -63,17 +67,20 @@ class Note(NamedTuple):
 
 
 def handover_note(host: str, topology: str, domain: str, successor: str) -> Note:
-    """Return the note with which `host` passes a VM on to `successor`."""
+    """Return the record with which `host` transfers the ownership of a VM to the host `successor`."""
     return Note(host, topology, HANDOVER, f"{HANDOVER} {domain}", domain, successor)
 
 
 def dispute_note(host: str, topology: str, domain: str, claimant: str, since: int) -> Note:
-    """Return the note with which `host` rejects the claim that `claimant` made with this value of `since`."""
+    """Return the record with which `host` rejects an attempt by the host `claimant` to take over a VM.
+
+    `since` is the sequence number that identifies the attempt.
+    """
     return Note(host, topology, DISPUTE, f"{DISPUTE} {domain} {claimant} {since}", domain, claimant)
 
 
 def lock_subjects(member: Member) -> Iterator[str]:
-    """Return the subjects of the locks that protect a NIC."""
+    """Yield the names of the locks on a NIC's VM, VM name, MAC address, conntrack zone and IP addresses."""
     yield f"{VM} {member.domain}"
     yield f"{NAME} {member.name}"
     yield f"{MAC} {member.mac}"
@@ -83,7 +90,7 @@ def lock_subjects(member: Member) -> Iterator[str]:
 
 
 class Notes:
-    """The notes of all hosts about the VMs of one topology."""
+    """The locks, handovers and disputes that all hosts have written for the VMs of one topology."""
 
     def __init__(self, notes: Iterable[Note] = ()) -> None:
         self.all = frozenset(notes)
@@ -93,7 +100,7 @@ class Notes:
         }
 
     def chain(self, domain: str) -> list[str]:
-        """Return the hosts that have held a VM, from the owner of its lock to its current holder.
+        """Return the successive owners of a VM, from the host that locked the VM to the current owner.
 
         The list is empty if no host has locked the VM.
         """
@@ -110,7 +117,7 @@ NO_NOTES: Final = Notes()
 
 
 def read_notes(tables: Any) -> Mapping[str, Notes]:
-    """Return the notes in the replica by topology."""
+    """Read the VM ownership records from the replica, and group them by topology name."""
     notes = defaultdict[str, list[Note]](list)
     for row_id, row in tables[MEMBER].rows.items():
         if not row.network:
@@ -119,7 +126,7 @@ def read_notes(tables: Any) -> Mapping[str, Notes]:
             if kind == LOCK and row_id != _lock_id(f"{topology} {subject}"):
                 kind = VOID
             notes[topology].append(Note(row.host, topology, kind, subject, row.name, row.portgroup))
-    return {topology: Notes(of_topology) for topology, of_topology in notes.items()}
+    return {topology: Notes(topology_notes) for topology, topology_notes in notes.items()}
 
 
 @lru_cache(maxsize=65536)

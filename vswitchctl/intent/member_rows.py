@@ -1,7 +1,7 @@
-"""Rows of NICs that joined a network by its name in libvirt: written by the host that has their domain.
+"""Write the Member rows, in which a host reports the NICs that joined a network through libvirt.
 
-Addresses are unique among all hosts: a row with a new one is written only if the topology and the rows of its
-members are still as they were read.
+IP addresses must be unique across all hosts. A row with a new address is therefore written only if the
+topology and its Member rows have not changed since they were read.
 """
 
 from __future__ import annotations
@@ -43,19 +43,22 @@ from vswitchctl.topology.members import LAST_ZONE, addresses
 LOG = logging.getLogger(__name__)
 
 Key = tuple[str, str]
-"""UUID of a domain and MAC address of its NIC."""
+"""A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
 
 MOVES = 1 << 16
-"""Difference of `Member.since` between two NICs that joined one after the other: each migration adds one."""
+"""The gap between the sequence numbers (`Member.since`) of two NICs that join one after the other.
+
+The gap leaves room for migrations, because each migration increases a NIC's number by 1.
+"""
 
 MAX_SINCE = 1 << 62
-"""The limit for values of `since` that follow from another host's row, which may hold any 64-bit integer."""
+"""Sequence numbers from other hosts are capped at this value, because a host can write any 64-bit integer."""
 
 
 def unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
-    """Yield a guard that fails the transaction if the members of a topology have changed.
+    """Yield an operation that fails the transaction if the Member rows of a topology have changed.
 
-    The guard detects a member that joined or left, and a member whose address or name changed.
+    The operation detects a NIC that joined or left, and a NIC whose address or VM name changed.
     """
     columns = ["mac", "ip", "name", "exact_name"]
     rows = [{name: getattr(row, name) for name in columns} for row in members(tables).get(topology, ())]
@@ -67,14 +70,15 @@ def unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
 
 
 def member_addresses(tables: Any, topology: str) -> Taken:
-    """The addresses that members of a topology have."""
+    """Return the IP addresses of the NICs that joined a topology's networks through libvirt."""
     return addresses(members(tables).get(topology, ()))
 
 
 class MembersCommand(IntentCommand):
-    """Replaces this host's rows and notes. A NIC keeps its allocated values, even if another host chose them.
+    """Replaces this host's NIC reports and VM ownership records in table Member.
 
-    If `only_locks` is set, the command writes no new locks except the locks in that set.
+    A NIC keeps its addresses and numbers, even if another host allocated them. If `only_locks` is set, the
+    command writes no new locks except the locks in that set.
     """
 
     def __init__(
@@ -100,11 +104,11 @@ class MembersCommand(IntentCommand):
         self._running = running
         self.only_locks: Collection[Note] | None = None
         self.missing_locks: list[Note] = []
-        """The locks that the last run wanted to write but left out."""
+        """This list contains the locks that the command has postponed to a later transaction."""
 
     @property
     def done(self) -> bool:
-        """Whether the rows are up to date. The connection's lock must be held."""
+        """Return whether this host's rows are up to date. The caller must hold the connection's lock."""
         notes = read_notes(self._replica.tables)
         desired = self._desired(notes)
         return desired == self._own() and self._desired_notes(desired, notes) == self._own_notes(notes)
@@ -114,7 +118,8 @@ class MembersCommand(IntentCommand):
         own, desired = self._own(), self._desired(notes)
         outdated = [member for key, member in own.items() if desired.get(key) != member]
         fresh = [member for key, member in desired.items() if own.get(key) != member]
-        # As operations and not as rows of ovs' library, which would put them before the guards.
+        # Use raw OVSDB operations, because the ovs library would send changes to Row objects before the
+        # `wait` operations that detect concurrent writes.
         for topology in sorted({member.topology for member in fresh if member.ip}):
             part = self._replica.part(topology)
             for guard in [at_revision(part)] if part is not None else []:
@@ -142,32 +147,44 @@ class MembersCommand(IntentCommand):
                 txn.add_op(note.insertion())
 
     def _own(self) -> Mapping[Key, Member]:
-        rows = (one for some in members(self._replica.tables).values() for one in some)
-        return {(one.domain, one.mac): one for one in rows if one.host == self._host}
+        rows = (
+            member
+            for topology_members in members(self._replica.tables).values()
+            for member in topology_members
+        )
+        return {(member.domain, member.mac): member for member in rows if member.host == self._host}
 
     def _own_notes(self, notes: Mapping[str, Notes]) -> set[Note]:
-        return {note for of_topology in notes.values() for note in of_topology.all if note.host == self._host}
+        return {
+            note
+            for topology_notes in notes.values()
+            for note in topology_notes.all
+            if note.host == self._host
+        }
 
     def _desired(self, notes: Mapping[str, Notes]) -> Mapping[Key, Member]:
         reported, intent = members(self._replica.tables), self._replica.documents()
-        used = _used_zones(intent, reported) if self._nics else set[int]()
-        found: dict[Key, Member] = {}
+        used_zones = _used_zones(intent, reported) if self._nics else set[int]()
+        desired_rows: dict[Key, Member] = {}
         for topology, group in groupby(self._nics, key=attrgetter("topology")):
             if topology in intent:
                 nics, own_notes = tuple(group), notes.get(topology, NO_NOTES)
                 claims = self._claims(intent[topology], reported.get(topology, ()), own_notes)
-                rows = _Rows(self._host, intent[topology], claims.rows, self._known, nics, used)
+                rows = _Rows(self._host, intent[topology], claims.rows, self._known, nics, used_zones)
                 rows.avoid(lock for lock in own_notes.locks.values() if lock.host != self._host)
                 for nic in nics:
                     row, key = rows.row(nic), (nic.domain, nic.mac)
-                    found[key] = _taking_over(row, claims, own_notes) if key in self._lost else row
-        return found
+                    desired_rows[key] = _taking_over(row, claims, own_notes) if key in self._lost else row
+        return desired_rows
 
     def _claims(self, stored: Stored, rows: Sequence[Member], notes: Notes) -> Claims:
         return Claims(rows, notes, stored.hosts, self._replica.takeovers)
 
     def _desired_notes(self, desired: Mapping[Key, Member], notes: Mapping[str, Notes]) -> set[Note]:
-        """Return the notes for the desired rows. A topology of one host needs none."""
+        """Return the locks, handovers and disputes that this host needs for the `desired` NIC reports.
+
+        A topology with a single host needs no such records.
+        """
         reported, wanted = members(self._replica.tables), set[Note]()
         for name, stored in self._replica.intent().items():
             rows = [row for row in reported.get(name, ()) if row.host != self._host]
@@ -181,9 +198,10 @@ class MembersCommand(IntentCommand):
 
 
 def write_members(command: MembersCommand, execute: Callable[[MembersCommand], object]) -> None:
-    """Write a host's rows together with their locks. If that fails, write the rows first and then the locks.
+    """Write a host's NIC reports and their locks, in one transaction if possible.
 
-    Another host may have taken a lock meanwhile, and that must not keep other NICs out of their networks.
+    If that transaction fails, the reports are written first and the locks afterwards. A lock that another
+    host has just acquired must not keep unrelated NICs out of their networks.
     """
     try:
         execute(command)
@@ -209,7 +227,7 @@ def write_members(command: MembersCommand, execute: Callable[[MembersCommand], o
 
 
 def _taking_over(row: Member, claims: Claims, notes: Notes) -> Member:
-    """Return the row with a value of `since` that claims the VM from its failed holder."""
+    """Return the row with a sequence number (`since`) low enough to take the VM over from its failed host."""
     holder = claims.holders.get(row.domain, row.host)
     if holder == row.host:
         return row
@@ -220,15 +238,20 @@ def _taking_over(row: Member, claims: Claims, notes: Notes) -> Member:
 
 
 def _used_zones(intent: Intent, reported: Mapping[str, Collection[Member]]) -> set[int]:
-    """Conntrack zones of all topologies: those on a host share its connection table."""
+    """Return the conntrack zones of all topologies, which share one connection table on each host."""
     declared = (zone for stored in intent.values() for zone in stored.zones.values())
-    return {*declared, *(one.zone for some in reported.values() for one in some)}
+    return {
+        *declared,
+        *(member.zone for topology_members in reported.values() for member in topology_members),
+    }
 
 
 def _zones(topology: str) -> Iterator[int]:
-    """All zones, from a place of the topology's own: a host does not see those of topologies elsewhere.
+    """Yield all conntrack zones, starting at a zone that is derived from the topology's name.
 
-    It is in the upper half, for declared interfaces have the first ones.
+    Different starting points make collisions unlikely, although a host cannot see the zones of topologies on
+    other hosts. The starting point is in the upper half of the range, because declared interfaces use the
+    lowest zones.
     """
     digest = hashlib.blake2b(topology.encode(), digest_size=2).digest()
     start = LAST_ZONE - int.from_bytes(digest, "big") // 2
@@ -237,7 +260,7 @@ def _zones(topology: str) -> Iterator[int]:
 
 
 class _Rows:
-    """Makes this host's rows of one topology. Each NIC has addresses and numbers that no other one has."""
+    """Builds this host's Member rows for one topology, with unique addresses and numbers for each NIC."""
 
     def __init__(
         self,
@@ -255,21 +278,24 @@ class _Rows:
         """
         self._host = host
         self._topology = stored.declared
-        here = {(nic.domain, nic.mac) for nic in nics}
-        # A row of this host without a NIC is deleted in the same transaction: what it has is free.
-        self._reported = [one for one in reported if one.host != host or (one.domain, one.mac) in here]
+        local_nics = {(nic.domain, nic.mac) for nic in nics}
+        # Ignore this host's rows for NICs that no longer exist. The same transaction deletes these rows, so
+        # their addresses and numbers are free.
+        self._reported = [
+            member for member in reported if member.host != host or (member.domain, member.mac) in local_nics
+        ]
         self._former = defaultdict[Key, list[Member]](list)
-        for one in (*self._reported, *known):
-            self._former[one.domain, one.mac].append(one)
+        for member in (*self._reported, *known):
+            self._former[member.domain, member.mac].append(member)
         self._name_ranks = NameRanks(host, reported, known, nics)
         self._zones = zones
-        self._meters = {*stored.meters.values(), *(one.meter for one in self._reported)}
-        self._last = max((one.since for one in reported if one.since < MAX_SINCE), default=0)
+        self._meters = {*stored.meters.values(), *(member.meter for member in self._reported)}
+        self._last = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
         self._networks: dict[str, NetworkAddresses] = {}
         self._locked_addresses = defaultdict[str, list[str]](list)
 
     def avoid(self, locks: Iterable[Note]) -> None:
-        """Prevent new NICs from getting an address or a zone that one of these locks reserves."""
+        """Prevent new NICs from getting an IP address or a conntrack zone that the given locks reserve."""
         for lock in locks:
             kind, _, value = lock.subject.partition(" ")
             if kind == ZONE and value.isdecimal() and len(value) <= len(str(LAST_ZONE)):
@@ -279,15 +305,17 @@ class _Rows:
                 self._locked_addresses[network].append(address)
 
     def row(self, nic: JoiningNic) -> Member:
-        """The row of a NIC, which keeps what its former one has, also that of another host."""
-        same = self._former[nic.domain, nic.mac]
-        own = next((one for one in same if one.host == self._host and one in self._reported), None)
-        former = own or next(iter(same), None)
+        """Build the row of a NIC, reusing the addresses and numbers that it had earlier on any host."""
+        former_rows = self._former[nic.domain, nic.mac]
+        own_row = next(
+            (member for member in former_rows if member.host == self._host and member in self._reported), None
+        )
+        former = own_row or next(iter(former_rows), None)
         ip, problem = self._addresses(nic, former)
         if former is not None:
             zone, meter, since = former.zone, former.meter, former.since
-            if own is None:
-                since = min(max(row.since for row in same), MAX_SINCE) + 1
+            if own_row is None:
+                since = min(max(row.since for row in former_rows), MAX_SINCE) + 1
         else:
             zone = next(number for number in _zones(nic.topology) if number not in self._zones)
             meter = next(number for number in reversed(NUMBERS) if number not in self._meters)
@@ -299,18 +327,23 @@ class _Rows:
         return Member(self._host, **identity, ip=ip, zone=zone, meter=meter, since=since, name_rank=rank)
 
     def _addresses(self, nic: JoiningNic, former: Member | None) -> tuple[str, str]:
-        """Its addresses, or why it has none."""
-        kept = former.ip.split() if former is not None and former.network == nic.network else []
+        """Allocate the IP addresses of a NIC.
+
+        Return (addresses, '') on success and ('', reason) on failure.
+        """
+        former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
         try:
-            return " ".join(self._network(nic.network).choose((nic.domain, nic.mac), nic.mac, kept)), ""
+            return " ".join(
+                self._network(nic.network).choose((nic.domain, nic.mac), nic.mac, former_addresses)
+            ), ""
         except Conflict as error:
             return "", str(error)
 
     def _network(self, name: str) -> NetworkAddresses:
         if name not in self._networks:
-            self._networks[name] = found = NetworkAddresses(self._topology, name)
-            for one in self._reported:
-                if one.network == name:
-                    found.hold((one.domain, one.mac), one.ip.split())
-            found.hold(LOCK, self._locked_addresses[name])
+            self._networks[name] = pool = NetworkAddresses(self._topology, name)
+            for member in self._reported:
+                if member.network == name:
+                    pool.hold((member.domain, member.mac), member.ip.split())
+            pool.hold(LOCK, self._locked_addresses[name])
         return self._networks[name]

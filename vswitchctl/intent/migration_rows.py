@@ -1,4 +1,4 @@
-"""Records of live migrations that hosts keep: rows <-> the model."""
+"""Convert the records of live migrations between database rows and model objects."""
 
 from __future__ import annotations
 
@@ -12,17 +12,25 @@ from vswitchctl.model.views.migrations import Departure, MigrationView
 
 
 class MigrationRows(NamedTuple):
-    """Snapshot of the rows. came: host, id and record. left: by host and hand-over."""
+    """A snapshot of the database rows that record live migrations.
+
+    `came` contains a (host, migration ID, JSON record) tuple for each report of a destination host. `left`
+    contains the reports of the source hosts, keyed by (host, handover ID).
+    """
 
     came: tuple[tuple[str, str, str], ...]
     left: Mapping[tuple[str, str], Departure]
 
     @classmethod
     def of(cls, tables: Any, host: str = "") -> MigrationRows:
-        """Rows of VMs that came to a host, or to any. The replica's lock must be held, and for no longer."""
-        came = (row for row in tables[MIGRATION].rows.values() if host in ("", row.host))
+        """Copy the rows of the migrations to `host`, or of all migrations if `host` is empty.
+
+        The caller must hold the replica's lock during this call, and should release the lock before decoding
+        the rows.
+        """
+        incoming_rows = (row for row in tables[MIGRATION].rows.values() if host in ("", row.host))
         return cls(
-            tuple((row.host, row.id, row.record) for row in came),
+            tuple((row.host, row.id, row.record) for row in incoming_rows),
             {
                 (row.host, row.handover): Departure(*(getattr(row, column) for column in Departure._fields))
                 for row in tables[DEPARTURE].rows.values()
@@ -30,21 +38,22 @@ class MigrationRows(NamedTuple):
         )
 
     def migrations(self) -> tuple[MigrationView, ...]:
-        """Migrations, the latest last, completed with the reports of the source hosts."""
+        """Return the migrations, oldest first, including the details that their source hosts reported."""
         return tuple(self._told(record) for record in self.records())
 
     def records(self) -> list[MigrationView]:
-        """Records as the destination hosts keep them; without those that this version cannot read."""
-        return sorted(self._read(), key=lambda one: (one.began, one.id))
+        """Return the migration records of the destination hosts, skipping records that cannot be parsed."""
+        return sorted(self._read(), key=lambda record: (record.began, record.id))
 
     def _read(self) -> Iterator[MigrationView]:
-        for host, number, text in self.came:
+        for host, migration_id, text in self.came:
             try:
                 record = MigrationView.model_validate_json(text)
             except ValidationError:
                 continue
-            # id and host are the row's own: only that host could write it.
-            yield record.model_copy(update={"id": number, "to_host": host})
+            # Take the ID and the host from the row's columns instead of the JSON record. Only the host that
+            # the row names can have written the row.
+            yield record.model_copy(update={"id": migration_id, "to_host": host})
 
     def _told(self, record: MigrationView) -> MigrationView:
         source = self.left.get((record.from_host, record.handover or record.id))
@@ -52,5 +61,5 @@ class MigrationRows(NamedTuple):
 
 
 def records_as_rows(kept: Collection[MigrationView]) -> list[Mapping[str, str | int]]:
-    """Records as rows without their host."""
-    return [{"id": one.id, "record": one.model_dump_json(exclude_defaults=True)} for one in kept]
+    """Convert migration records to database rows, without the column `host`."""
+    return [{"id": record.id, "record": record.model_dump_json(exclude_defaults=True)} for record in kept]

@@ -1,9 +1,11 @@
-"""Diff of stored and desired rows as OVSDB operations (RFC 7047 section 5.2). No I/O.
+"""Compute the OVSDB operations (RFC 7047 section 5.2) that turn stored rows into desired rows.
 
-Every row below a topology's own has the topology's name in `scope`, for `scope.py`. That is not compared: a
-row of an older version gets it when it changes.
-Made here and not through ovs' Row objects, which take four times as long for a thousand rows and only log a
-value of the wrong type; ovsdb-server refuses it.
+The child rows of a topology carry its name in the column `scope`, which `scope.py` uses to filter the
+replication. This column is not compared, so a row from an older version gets its scope only when the row
+changes.
+
+The module avoids the Row objects of the ovs library, which take four times as long for a thousand rows. Row
+objects also only log a value of the wrong type, whereas ovsdb-server refuses such a value.
 """
 
 from __future__ import annotations
@@ -21,19 +23,22 @@ Operation = dict[str, Any]
 
 
 def operations(desired: Part, stored: Part | None) -> list[Operation]:
-    """The operations of one transaction. It is refused ('timed out') where `stored` has another revision."""
-    made: list[Operation] = []
+    """Return the operations of a transaction that turns the `stored` rows into the `desired` rows.
+
+    The transaction fails with the error 'timed out' if the topology's revision has changed in the meantime.
+    """
+    transaction: list[Operation] = []
     scope = desired.columns["name"]
     if stored is None:
-        _insert(desired, made, scope, _uuids())
-        return made
-    made.append(at_revision(stored))
-    _change(desired, stored, made, scope, _uuids())
-    return made
+        _insert(desired, transaction, scope, _uuids())
+        return transaction
+    transaction.append(at_revision(stored))
+    _change(desired, stored, transaction, scope, _uuids())
+    return transaction
 
 
 def at_revision(stored: Part) -> Operation:
-    """A guard that fails the transaction where another client changed these rows meanwhile."""
+    """Return an operation that fails the transaction if another client has changed the topology."""
     revision = {"revision": stored.columns["revision"]}
     return {
         **_on(stored, "wait"),
@@ -45,19 +50,21 @@ def at_revision(stored: Part) -> Operation:
 
 
 def _uuids() -> Iterator[UUID]:
-    """Random ones, 256 with each call of the kernel; uuid4() calls it for every one."""
+    """Yield random UUIDs, using one system call for 256 UUIDs. `uuid4()` needs a call for each UUID."""
     while True:
-        drawn = os.urandom(4096)
-        for at in range(0, len(drawn), 16):
-            yield UUID(bytes=drawn[at : at + 16], version=4)
+        random_bytes = os.urandom(4096)
+        for offset in range(0, len(random_bytes), 16):
+            yield UUID(bytes=random_bytes[offset : offset + 16], version=4)
 
 
 def _insert(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> list[str]:
-    """Insert a row after those that it holds; return its reference. Default values are left out.
+    """Append the operations that insert a row and its children to `made`, and return a row reference.
 
-    Its UUID is chosen here, which ovsdb-server(7) allows, and noted: see `Replica.expect`.
+    The children are inserted first, and columns with default values are omitted. The client chooses the row's
+    UUID, as ovsdb-server(7) allows, and saves the UUID in `part.row` for `Replica.expect`.
     """
-    # A number or a truth that may be absent is a list here, so that 0 and False alone are defaults, too.
+    # Optional numbers and booleans are wrapped in lists. A bare 0 or False is therefore always the column's
+    # default and can be omitted.
     row = {column: _wire(value) for column, value in part.columns.items() if value}
     for column, parts in part.parts.items():
         if parts:
@@ -73,7 +80,10 @@ def _insert(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
 
 
 def _change(desired: Part, stored: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> None:
-    """Change what differs. ovsdb-server itself deletes rows without references."""
+    """Append the operations that update a row and its children to `made`.
+
+    Removed children need no delete operation, because ovsdb-server deletes unreferenced rows.
+    """
     changed = {
         column: _wire(value) for column, value in desired.columns.items() if value != stored.columns[column]
     }
@@ -83,16 +93,18 @@ def _change(desired: Part, stored: Part, made: list[Operation], scope: str, uuid
         made.append({**_on(stored, "update"), "row": changed})
     mutations: list[list[Any]] = []
     for column, parts in desired.parts.items():
-        there = stored.parts[column]
-        if parts is there:
+        stored_children = stored.parts[column]
+        if parts is stored_children:
             continue
-        for key in parts.keys() & there.keys():
-            if parts[key] is not there[key] and parts[key] != there[key]:
-                _change(parts[key], there[key], made, scope, uuids)
-        added = [_insert(part, made, scope, uuids) for key, part in parts.items() if key not in there]
-        gone = [["uuid", str(part.row)] for key, part in there.items() if key not in parts]
+        for key in parts.keys() & stored_children.keys():
+            if parts[key] is not stored_children[key] and parts[key] != stored_children[key]:
+                _change(parts[key], stored_children[key], made, scope, uuids)
+        added = [
+            _insert(part, made, scope, uuids) for key, part in parts.items() if key not in stored_children
+        ]
+        removed = [["uuid", str(part.row)] for key, part in stored_children.items() if key not in parts]
         mutations += [[column, "insert", ["set", added]]] if added else []
-        mutations += [[column, "delete", ["set", gone]]] if gone else []
+        mutations += [[column, "delete", ["set", removed]]] if removed else []
     if mutations:
         made.append({**_on(stored, "mutate"), "mutations": mutations})
 
@@ -103,14 +115,17 @@ def _on(stored: Part, operation: str) -> Operation:
 
 
 def _wire(value: Value) -> Any:
-    """Encode a value: RFC 7047 section 5.1, <value>."""
+    """Encode a column value in the <value> notation of RFC 7047 section 5.1."""
     if isinstance(value, dict):
         return ["map", [list(pair) for pair in value.items()]]
     return ["set", value] if isinstance(value, list) else value
 
 
 def assign(row: Any, columns: Mapping[str, Value]) -> None:
-    """Set columns. Raises InternalError for a value of the wrong type, which ovs' Row only logs."""
+    """Set the columns of an ovs Row object.
+
+    Raises InternalError for a value of the wrong type, because the ovs library only logs that error.
+    """
     for column, value in columns.items():
         setattr(row, column, value)
         if getattr(row, column, None) != value:

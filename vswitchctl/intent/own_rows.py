@@ -1,4 +1,7 @@
-"""Rows that only their own host can write: failed tunnels, VMs handed over in live migration, members."""
+"""Read the rows in which hosts report failed tunnels, migrating VMs and NICs that joined a network.
+
+Each host can write only its own rows.
+"""
 
 from __future__ import annotations
 
@@ -13,38 +16,44 @@ from vswitchctl.topology.graph.failed_tunnels import Failed
 
 
 class Handed(NamedTuple):
-    """VMs that this host has handed over, also before the database has it."""
+    """The VMs that this host has handed over to other hosts, including handovers not yet in the database."""
 
     host: str
     moves: frozenset[Move]
 
 
 def moves(tables: Any, own: Handed | None = None) -> Mapping[str, tuple[Move, ...]]:
-    """Topology -> hand-overs reported by hosts. own: replaces the rows of that host."""
-    found = defaultdict[str, list[Move]](list)
+    """Return the VM handovers that hosts have reported for live migrations, by topology name.
+
+    If `own` is given, its handovers replace the stored rows of `own.host`.
+    """
+    by_topology = defaultdict[str, list[Move]](list)
     stored = map(_move, tables[MOVE].rows.values())
-    for move in stored if own is None else (*own.moves, *(one for one in stored if one.host != own.host)):
-        found[move.topology].append(move)
-    return {topology: tuple(sorted(rows)) for topology, rows in found.items()}
+    for move in stored if own is None else (*own.moves, *(row for row in stored if row.host != own.host)):
+        by_topology[move.topology].append(move)
+    return {topology: tuple(sorted(rows)) for topology, rows in by_topology.items()}
 
 
 def arrivals(tables: Any) -> tuple[Arrival, ...]:
-    """VMs with a port at a host that they do not belong to yet."""
+    """Return the migrating VMs that have a port on their destination host but are not handed over yet."""
     rows = tables[ARRIVAL].rows.values()
     return tuple(sorted(Arrival(*(getattr(row, column) for column in Arrival._fields)) for row in rows))
 
 
 def members(tables: Any) -> Mapping[str, tuple[Member, ...]]:
-    """Topology -> NICs that joined it by the name of a network, as reported by all hosts."""
-    found = defaultdict[str, list[Member]](list)
+    """Return the NICs on all hosts that joined a network through libvirt, by topology name."""
+    by_topology = defaultdict[str, list[Member]](list)
     for row in tables[MEMBER].rows.values():
-        if row.network:  # The other rows are notes: see `member_notes.py`.
-            found[row.topology].append(Member(*(getattr(row, column) for column in Member._fields)))
-    return {topology: tuple(sorted(rows)) for topology, rows in found.items()}
+        if row.network:  # Rows without a network record the ownership of VMs. See `member_notes.py`.
+            by_topology[row.topology].append(Member(*(getattr(row, column) for column in Member._fields)))
+    return {topology: tuple(sorted(rows)) for topology, rows in by_topology.items()}
 
 
 def handover(tables: Any, move: Move) -> str:
-    """Identifier of a hand-over, the same for all hosts: its row's UUID. '' where there is none now."""
+    """Return the UUID of the row that records a VM's handover, or '' if there is no such row.
+
+    All hosts use this UUID to identify the handover.
+    """
     return next((str(uuid) for uuid, row in tables[MOVE].rows.items() if _move(row) == move), "")
 
 
@@ -53,8 +62,8 @@ def _move(row: Any) -> Move:
 
 
 def failed(tables: Any) -> Mapping[str, Failed]:
-    """Topology -> pairs of its bridges between which a tunnel fails, as reported by either."""
-    found = defaultdict[str, set[tuple[str, str]]](set)
+    """Return the pairs of bridges whose tunnel either side has reported as failed, by topology name."""
+    by_topology = defaultdict[str, set[tuple[str, str]]](set)
     for row in tables[FAILED_TUNNEL].rows.values():
-        found[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
-    return {topology: frozenset(pairs) for topology, pairs in found.items()}
+        by_topology[row.topology].add((min(row.a, row.b), max(row.a, row.b)))
+    return {topology: frozenset(pairs) for topology, pairs in by_topology.items()}

@@ -1,4 +1,4 @@
-"""Rows of a topology's history: reads them from the replica, and makes the operations that add to them."""
+"""Read the history of a topology from the replica, and build the operations that update the history."""
 
 from __future__ import annotations
 
@@ -14,14 +14,16 @@ from vswitchctl.intent.tables import GENERATION, HISTORY
 from vswitchctl.model.state.intent import Generation, GenerationKind
 
 UNKNOWN = "no details are available, because an older version of vswitchctl stored this generation"
-"""Summary of a generation that an older version wrote."""
+"""The history shows this summary for a generation that an older version of vswitchctl wrote."""
 
 
 @dataclass(frozen=True, slots=True)
 class Past:
-    """A topology's history as stored. latest: the last generation. destroyed: when, in ms; 0 where it is not.
+    """The stored history of a topology.
 
-    rows: generation -> its row, ascending and without a gap.
+    `latest` is the number of the last generation. `destroyed` is the Unix time in milliseconds at which the
+    topology was destroyed, or 0 if the topology exists. `rows` maps consecutive generation numbers to their
+    rows, in ascending order.
     """
 
     row: Any
@@ -30,7 +32,10 @@ class Past:
     rows: Mapping[int, Any]
 
     def fits(self, generation: int) -> bool:
-        """Whether it leads to this generation, 0 for none. It does not where an older version wrote."""
+        """Return whether the history ends at `generation`, where 0 means that the topology does not exist.
+
+        The result is false after a write by an older version that records no history.
+        """
         return bool(self.destroyed) if generation == 0 else self.latest == generation and not self.destroyed
 
     def views(self) -> tuple[Generation, ...]:
@@ -40,29 +45,31 @@ class Past:
         )
 
     def back(self, number: int) -> Patch:
-        """The patch from the next generation's document to this one's."""
+        """Return the patch that restores generation `number` from the generation after it."""
         return unpacked(self.rows[number].back)
 
     def form(self, now: Form, number: int) -> Form:
-        """The document of a generation. now: that of the last one."""
-        for later in range(self.latest - 1, number - 1, -1):
-            now = patched(now, self.back(later))
+        """Reconstruct the topology document of generation `number` from the latest document, `now`."""
+        for generation in range(self.latest - 1, number - 1, -1):
+            now = patched(now, self.back(generation))
         return now
 
 
 def past_of(tables: Any, topology: str) -> Past | None:
-    """The history of one topology in the replica. Its lock must be held."""
+    """Return the history of a topology, or None. The caller must hold the replica's lock."""
     row = next((row for row in tables[HISTORY].rows.values() if row.topology == topology), None)
     return None if row is None else _past(row)
 
 
 def all_past(tables: Any) -> dict[str, Past]:
-    """The history of each topology in the replica, by name. Its lock must be held."""
+    """Return all histories by topology name. The caller must hold the replica's lock."""
     return {row.topology: _past(row) for row in tables[HISTORY].rows.values()}
 
 
 def _past(row: Any) -> Past:
-    rows = sorted(((below.number, below) for below in row.generations), key=lambda pair: pair[0])
+    rows = sorted(
+        ((generation.number, generation) for generation in row.generations), key=lambda pair: pair[0]
+    )
     return Past(row, row.latest, row.destroyed, dict(rows))
 
 
@@ -72,10 +79,10 @@ def _when(milliseconds: int) -> datetime | None:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The step from one generation to the next.
+    """A change from one generation to the next, to be recorded in the topology's history.
 
-    by: as `ACTING` has it. before: the stored generation; 0 where none was, or none that can be read. back:
-    patch to the former document.
+    `by` is the user that made the change. `before` is the previous generation, or 0 if no readable generation
+    is stored. `back` is the patch that restores the previous document.
     """
 
     topology: str
@@ -89,37 +96,37 @@ class Step:
 
 
 def next_number(generation: int, past: Past | None) -> int:
-    """The generation after the stored one: numbers continue after a destroy, so that each is unique."""
+    """Return the next generation number. Numbering continues after a destroy, so numbers are never reused."""
     return max(generation, past.latest if past is not None else 0) + 1
 
 
 def added(step: Step, past: Past | None) -> list[Operation]:
-    """Operations that add a step to the history. They fail after a concurrent write."""
+    """Return the operations that add a generation to the history. A concurrent write makes them fail."""
     now = time.time_ns() // 1_000_000
-    fresh = _insert("next", step.number, now, step.kind, step.summary, step.host, "", step.by)
-    known = past is not None and past.fits(step.before)
-    made = [fresh]
-    if not known and step.before:
-        made.append(_insert("former", step.before, 0, "apply", UNKNOWN, "", packed(step.back)))
-    refs = [["named-uuid", operation["uuid-name"]] for operation in made]
+    new_generation = _insert("next", step.number, now, step.kind, step.summary, step.host, "", step.by)
+    is_continuous = past is not None and past.fits(step.before)
+    inserts = [new_generation]
+    if not is_continuous and step.before:
+        inserts.append(_insert("former", step.before, 0, "apply", UNKNOWN, "", packed(step.back)))
+    refs = [["named-uuid", operation["uuid-name"]] for operation in inserts]
     columns = {"latest": step.number, "destroyed": now if step.kind == "destroy" else 0}
     if past is None:
         row = {"topology": step.topology, **columns, "generations": ["set", refs]}
-        return [*made, {"op": "insert", "table": HISTORY, "row": row}]
+        return [*inserts, {"op": "insert", "table": HISTORY, "row": row}]
     guard = [_on(past.row, HISTORY, "wait", **_latest(past))]
-    if not known:
+    if not is_continuous:
         return [
             *guard,
-            *made,
+            *inserts,
             _on(past.row, HISTORY, "update", row={**columns, "generations": ["set", refs]}),
         ]
     mutations = [["generations", "insert", ["set", refs]]]
-    gone = list(past.rows)[: max(0, len(past.rows) + 1 - GENERATIONS_KEPT)]
-    if gone:
-        mutations.append(["generations", "delete", ["set", [_uuid(past.rows[number]) for number in gone]]])
+    expired = list(past.rows)[: max(0, len(past.rows) + 1 - GENERATIONS_KEPT)]
+    if expired:
+        mutations.append(["generations", "delete", ["set", [_uuid(past.rows[number]) for number in expired]]])
     return [
         *guard,
-        *made,
+        *inserts,
         _on(past.rows[step.before or past.latest], GENERATION, "update", row={"back": packed(step.back)}),
         _on(past.row, HISTORY, "update", row=columns),
         _on(past.row, HISTORY, "mutate", mutations=mutations),
@@ -127,7 +134,10 @@ def added(step: Step, past: Past | None) -> list[Operation]:
 
 
 def moved(past: Past, back: Patch) -> list[Operation]:
-    """Operations for a changed document of the same generation: they replace the patch back from it."""
+    """Return the operations that replace the patch which restores the previous generation.
+
+    The patch must be replaced if the current document changes without getting a new generation number.
+    """
     former = past.rows.get(past.latest - 1)
     if former is None:
         return []
@@ -136,11 +146,15 @@ def moved(past: Past, back: Patch) -> list[Operation]:
 
 
 def forgotten(tables: Any, most: int) -> Iterable[Operation]:
-    """Operations that delete all but the `most` latest histories of destroyed topologies."""
+    """Yield the operations that delete the oldest histories of destroyed topologies.
+
+    `most` is the number of histories to keep.
+    """
     rows = [row for row in tables[HISTORY].rows.values() if row.destroyed]
     rows.sort(key=lambda row: row.destroyed)
     for row in rows[: max(0, len(rows) - most)]:
-        # One that was applied again meanwhile stays.
+        # The condition on `destroyed` preserves the history if the topology has been applied again in the
+        # meantime.
         where = [["_uuid", "==", _uuid(row)], ["destroyed", "==", row.destroyed]]
         yield {"op": "delete", "table": HISTORY, "where": where}
 

@@ -28,7 +28,8 @@ def pack_group_settings(network: Network, columns: dict[str, Any]) -> None:
 def unpack_group_settings(attributes: dict[str, Any]) -> None:
     """Move the settings from the decoded attribute `dhcp` of a network to the network's port groups."""
     settings = attributes["dhcp"].pop(_KEY, {}) if isinstance(attributes["dhcp"], dict) else {}
-    # A cached port group can have outdated settings, because its own row does not change with them.
+    # A cached port group can have outdated DHCP settings, because the settings are stored in the network's
+    # row and not in the port group's row.
     attributes["portgroups"] = {
         name: {**dict(group), "dhcp": settings.get(name)} if name in settings or group.dhcp else group
         for name, group in attributes["portgroups"].items()

@@ -1,4 +1,7 @@
-"""Cache of topologies decoded from the replica. All but `known` needs the connection's lock."""
+"""Cache the topologies that were decoded from the replica of the intent database.
+
+Callers must hold the connection's lock for every read except `Replica.known`.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +31,16 @@ from vswitchctl.topology.members import MemberNodes
 from vswitchctl.topology.queries.current_hosts import Relocation
 
 Touched = Mapping[UUID, set[str] | None]
-"""Changed rows with the changed columns; None for a row added or deleted."""
+"""Maps the UUID of each changed row to its changed columns, or to None if the row was added or deleted."""
 
 
 @dataclass(slots=True)
 class _Entry:
-    """A topology's rows as a tree, the place of each in it, and the model once it was requested."""
+    """The cache entry of one topology.
+
+    `part` is the tree of rows, and `places` gives each row's location in that tree. `stored` is the topology
+    model, which is decoded on first use.
+    """
 
     part: Part
     places: dict[UUID, Place]
@@ -44,7 +51,7 @@ class _Entry:
 
 
 class Replica:
-    """A view of the replica by topology. What did not change since the last call is not read again."""
+    """Provides the replicated rows as topologies, and decodes only the rows that have changed."""
 
     def __init__(self, idl: IntentIdl, host: str = "") -> None:
         self._idl = idl
@@ -62,41 +69,58 @@ class Replica:
         self._complete = dict[UUID, int]()
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
-        """Note the revision of rows that this daemon has written. whole: not those of one entity alone."""
+        """Record that this daemon has written a revision of a topology.
+
+        `whole` is true if the daemon wrote the complete topology instead of a single entity.
+        """
         if topology is not None and (whole or self._complete.get(topology) == revision - 1):
             self._complete[topology] = revision
 
     def is_complete(self, part: Part) -> bool:
-        """Whether rows have all that this version writes of their topology: older ones lack columns."""
+        """Return whether a topology's rows are known to have every column that this version writes.
+
+        Rows that an older version wrote may lack some columns.
+        """
         return part.row is not None and self._complete.get(part.row) == part.columns["revision"]
 
     def known(self) -> Mapping[str, Stored] | None:
-        """The intent as last returned, None where something of it may have changed.
+        """Return the cached topologies, or None if the cache may be outdated.
 
-        Needs no lock, so that readers never wait for a transaction that is being computed.
+        This method needs no lock, so readers never wait while a transaction is being computed.
         """
-        intent = self._intent  # read before `unread`: `_refreshed` writes them in the opposite order
+        # This method reads the cache `_intent` before the flag `unread`. Meanwhile, `_refreshed` may reset
+        # both attributes in another thread.
+        intent = self._intent
         return None if self._idl.unread else intent
 
     def intent(self) -> Mapping[str, Stored]:
-        """Every topology by name; the same object as long as nothing changed. Raises InvalidTopology."""
+        """Return all topologies by name.
+
+        The result is the same object until something changes. Raises InvalidTopology.
+        """
         entries = self._refreshed()
         if self._intent is None:
-            handed = self._same_moves(moves(self._idl.tables, self.handed))
-            broken = self._same_failed(failed(self._idl.tables))
+            handovers = self._same_moves(moves(self._idl.tables, self.handed))
+            failed_tunnels = self._same_failed(failed(self._idl.tables))
             decoded = {
-                name: entry.current(joined, handed.get(name, ()), broken.get(name, NONE_FAILED))
+                name: entry.current(joined, handovers.get(name, ()), failed_tunnels.get(name, NONE_FAILED))
                 for name, entry, joined in self._joined(entries.values())
             }
             self._intent = MappingProxyType(dict(sorted(decoded.items())))
         return self._intent
 
     def documents(self) -> Mapping[str, Stored]:
-        """Topologies with their members, each at the host that reports it first: before any migration."""
+        """Return all topologies, including the VMs that joined through libvirt, but ignoring migrations.
+
+        Each joined VM is placed on the host that reported the VM first.
+        """
         return {name: joined for name, _, joined in self._joined(self._refreshed().values())}
 
     def _joined(self, entries: Collection[_Entry]) -> Iterator[tuple[str, _Entry, Stored]]:
-        """Raises InvalidTopology."""
+        """Yield (name, cache entry, topology) for each entry, adding the VMs that joined through libvirt.
+
+        Raises InvalidTopology.
+        """
         if self._claims_outdated:
             self._decide_claims(entries)
         for entry in entries:
@@ -105,10 +129,12 @@ class Replica:
             yield name, entry, entry.claimed(joined, self._refused_claims.get(name, ()))
 
     def _decide_claims(self, entries: Iterable[_Entry]) -> None:
-        """Decide which member rows count. Raises InvalidTopology."""
+        """Resolve the conflicts between the NIC reports of all hosts. Raises InvalidTopology."""
         tables = self._idl.tables
-        rows, notes, handed = members(tables), read_notes(tables), moves(tables, self.handed)
-        local = nic_identities(row for some in rows.values() for row in some if row.host == self._host)
+        rows, notes, handovers = members(tables), read_notes(tables), moves(tables, self.handed)
+        local = nic_identities(
+            row for topology_rows in rows.values() for row in topology_rows if row.host == self._host
+        )
         hosts = {entry.part.columns["name"]: self._decoded(entry).hosts for entry in entries}
         if self._claims_were_read:
             self.takeovers.begin_round()
@@ -118,35 +144,36 @@ class Replica:
                 notes.get(name, NO_NOTES),
                 hosts[name],
                 self.takeovers,
-                handed.get(name, ()),
+                handovers.get(name, ()),
                 local,
             )
             for name in rows.keys() & hosts.keys()
         }
-        # Where no member changed, the topology stays the same object, and is not compiled again.
+        # Reuse the previous tuple if a topology's Member rows are unchanged. The topology then remains the
+        # same object and is not compiled again.
         self._members = _reusing(self._members, {name: claims[name].members() for name in claims})
         refused = {name: tuple(claims[name].refused) for name in claims}
         self._refused_claims = _reusing(self._refused_claims, refused)
         self._claims_outdated, self._claims_were_read = False, True
 
     def hand_over(self, handed: Handed) -> bool:
-        """Let this host's own hand-overs take effect at once; returns whether they changed."""
+        """Apply this host's VM handovers before they reach the database, and return whether they changed."""
         if handed == self.handed:
             return False
         self.handed, self._idl.unread = handed, True
         return True
 
     def expect(self, part: Part) -> None:
-        """Note the rows of a new topology that is about to be written: those that come need not be read."""
+        """Remember the rows of a new topology before the write, to avoid decoding them afterwards."""
         self._expected = part
 
     def part(self, name: str) -> Part | None:
-        """The rows of one topology, or None where there is none of this name."""
+        """Return the rows of the named topology, or None if the topology does not exist."""
         entry = self._entry(name)
         return entry.part if entry is not None else None
 
     def stored(self, name: str) -> Stored | None:
-        """One topology, or None where there is none of this name, or its rows are invalid."""
+        """Return the named topology, or None if it does not exist or its rows are invalid."""
         entry = self._entry(name)
         try:
             return self._decoded(entry) if entry is not None else None
@@ -154,20 +181,20 @@ class Replica:
             return None
 
     def others(self, name: str) -> list[Part]:
-        """The rows of every topology but this one."""
+        """Return the rows of all topologies except the named topology."""
         return [entry.part for entry in self._refreshed().values() if entry.part.columns["name"] != name]
 
     def applied(self, host: str) -> dict[str, Any]:
-        """Topology -> the Applied row of this host."""
+        """Return a host's status reports from table Applied, by topology name."""
         rows = self._idl.tables[APPLIED].rows.values()
         return {row.topology: row for row in rows if row.host == host}
 
     def hosts(self) -> list[Any]:
-        """The Host rows."""
+        """Return all rows of table Host."""
         return list(self._idl.tables[HOST].rows.values())
 
     def past(self, name: str) -> Past | None:
-        """The history of a topology, also of a destroyed one; None where there is none."""
+        """Return the history of an existing or destroyed topology, or None if no history is stored."""
         return past_of(self._idl.tables, name)
 
     @property
@@ -179,9 +206,10 @@ class Replica:
         return next((entry for entry in entries if entry.part.columns["name"] == name), None)
 
     def _refreshed(self) -> dict[UUID, _Entry]:
-        """Drop what changed, read what is missing. `touched` has all changed rows, of any client.
+        """Update the cache with the rows that any client has changed, and return the cache entries.
 
-        Where rows are still missing, everything stays what it was: half a topology would be torn down.
+        The cache is not updated while requested rows are still arriving. Otherwise, the daemon would tear
+        down the missing parts of a topology.
         """
         if self._idl.half:
             return self._entries
@@ -202,7 +230,10 @@ class Replica:
         return self._entries
 
     def _written(self, row: Any) -> _Entry | None:
-        """The topology as it was written here, None where the row is another one or was changed since."""
+        """Build a cache entry from the rows that this daemon has just written for a new topology.
+
+        Return None if `row` belongs to another topology or has changed since the write.
+        """
         part = self._expected
         if part is None or (part.row, part.columns["revision"]) != (row.uuid, row.revision):
             return None
@@ -221,7 +252,7 @@ _Value = TypeVar("_Value")
 
 
 def _reusing(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
-    """Return `now`, with the objects of `before` for the values that have not changed."""
+    """Return a copy of the mapping `now` that reuses the objects in `before` for unchanged values."""
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 
 
@@ -230,13 +261,16 @@ def _with_refused_claims(stored: Stored, refused: tuple[RefusedClaim, ...]) -> S
 
 
 def _current(relocated: Relocation, stored: Stored, handed: tuple[Move, ...], broken: Failed) -> Stored:
-    """A topology as it is now: with migrated VMs at their new hosts, and without failed tunnels."""
+    """Return the topology with migrated VMs on their new hosts and with its failed tunnels marked."""
     moved = relocated(stored, handed)
     return replace(moved, failed=broken) if broken else moved
 
 
 class Place(NamedTuple):
-    """Place of a row: in `column` of `above`, under `key`. The topology's own row has no `above`."""
+    """The location of a row in the tree of a topology's rows.
+
+    The parent row `above` refers to the row in `column` under `key`. For the root row, `above` is None.
+    """
 
     above: UUID | None
     column: str = ""
@@ -262,22 +296,25 @@ def _place_below(part: Part, places: dict[UUID, Place]) -> None:
 
 
 def _renew(entry: _Entry, tables: Any, uuid: UUID, touched: Touched) -> _Entry:
-    """The topology with changed rows read again; every other part is the same object."""
+    """Return a cache entry in which the changed rows are read again and all other rows are reused."""
     row = tables[TOPOLOGY.name].rows[uuid]
     if touched.get(uuid, set()) is None:
         return _read(row)
     stale: dict[UUID, dict[str, set[Key]]] = {}
-    for below in touched.keys() & entry.places.keys():
-        at = entry.places[below]
-        while at.above is not None:
-            stale.setdefault(at.above, {}).setdefault(at.column, set()).add(at.key)
-            at = entry.places[at.above]
+    for changed_uuid in touched.keys() & entry.places.keys():
+        place = entry.places[changed_uuid]
+        while place.above is not None:
+            stale.setdefault(place.above, {}).setdefault(place.column, set()).add(place.key)
+            place = entry.places[place.above]
     return replace(entry, part=_Renewal(tables, entry.places, touched, stale).part(entry.part), stored=None)
 
 
 @dataclass(slots=True)
 class _Renewal:
-    """Reads changed rows again. stale: row -> column -> the keys with changes at or below them."""
+    """Reads the changed rows of a cached topology again.
+
+    `stale[row][column]` contains the keys of the child rows that have changed or have changed descendants.
+    """
 
     tables: Any
     places: dict[UUID, Place]
@@ -298,7 +335,7 @@ class _Renewal:
         return part.renewed(columns, parts)
 
     def _replaced(self, part: Part, column: str, table: Table, keys: set[Key]) -> dict[Key, Part]:
-        """Update a column with the same rows as before: those of the keys, or rows below, changed."""
+        """Read the changed child rows in `keys` again, for a column that has not gained or lost rows."""
         children = dict(part.parts[column])
         ordering = {table.order, table.identity}
         moved = any((self.touched.get(cast(UUID, children[key].row)) or set()) & ordering for key in keys)
@@ -309,21 +346,21 @@ class _Renewal:
     def _listed(
         self, part: Part, column: str, table: Table, rows: list[Any], keys: set[Key]
     ) -> dict[Key, Part]:
-        """Update a column that refers to other rows than before."""
-        # By numbers: Python's UUID takes ten times as long to look up.
-        known = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
+        """Update the cached child rows of a column that has gained or lost rows."""
+        # Use integers as keys, because looking up a UUID object takes ten times as long.
+        cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
         children = []
         for row in rows:
-            key, child = known.pop(row.uuid.int, (None, None))
+            key, child = cached.pop(row.uuid.int, (None, None))
             if child is None:
                 child = read_part(table, row)
                 _place_below(child, self.places)
             elif key in keys:
                 child = self.part(child)
             children.append(child)
-        for _, gone in known.values():
-            for below in gone.walk():
-                self.places.pop(cast(UUID, below.row), None)
+        for _, removed in cached.values():
+            for descendant in removed.walk():
+                self.places.pop(cast(UUID, descendant.row), None)
         return self._put(part, column, in_order(table, children))
 
     def _put(self, part: Part, column: str, children: dict[Key, Part]) -> dict[Key, Part]:
@@ -336,11 +373,11 @@ class _Renewal:
 
 @cache
 def columns_below(table: Table) -> Mapping[str, Table]:
-    """Columns that hold other rows, with the table of these."""
-    below = {held.column: held.table for held in table.holds}
+    """Map each column that refers to child rows to the table of these child rows."""
+    child_tables = {held.column: held.table for held in table.holds}
     if table is TOPOLOGY:
-        below[CLAIMS] = CLAIM
-    return below
+        child_tables[CLAIMS] = CLAIM
+    return child_tables
 
 
 @cache
@@ -349,15 +386,15 @@ def _columns(table: Table) -> tuple[str, ...]:
 
 
 def read_part(table: Table, row: Any) -> Part:
-    """Read an entity's row and all rows below it."""
+    """Read the row of an entity and, recursively, its child rows."""
     columns = read_columns(row, _columns(table))
     parts = {
-        column: in_order(below, [read_part(below, child) for child in getattr(row, column)])
-        for column, below in columns_below(table).items()
+        column: in_order(child_table, [read_part(child_table, child) for child in getattr(row, column)])
+        for column, child_table in columns_below(table).items()
     }
     return Part(table, columns, parts, row.uuid)
 
 
 def in_order(table: Table, parts: list[Part]) -> dict[Key, Part]:
-    """Parts of one column by their keys, in order."""
+    """Sort sibling rows by the table's order column, and return them by key."""
     return keyed(table, sorted(parts, key=lambda part: part.columns.get(table.order, 0)))

@@ -27,18 +27,19 @@ from vswitchctl.model.views.migrations import Departure, MigrationView
 
 
 class ReportStore(IntentClient):
-    """The part of `IntentDatabase` that holds the reports of the hosts. Thread-safe."""
+    """The thread-safe base class of `IntentDatabase` that reads and writes the reports of the hosts."""
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
-        """Report the status of a topology on this host; an unchanged one is not written.
+        """Report the status of a topology on this host.
 
-        status: a `model.views.Status`. Nothing is written for a topology that is gone.
-        Raises Unreachable, ApplyError, Forbidden where our certificate is another host's.
+        `status` is a value of the enum `Status`. Nothing is written if the status is unchanged or the
+        topology no longer exists. Raises Forbidden if this host's certificate was issued for another host.
+        Also raises Unreachable and ApplyError.
         """
-        said = (generation, Status(status).value, reason)
-        if self.applied().get(topology) == said:
+        values = (generation, Status(status).value, reason)
+        if self.applied().get(topology) == values:
             return
-        columns = dict(zip(("generation", "status", "reason"), said, strict=True))
+        columns = dict(zip(("generation", "status", "reason"), values, strict=True))
         command = ReportCommand(self._replica, self.host, topology, columns)
         try:
             self._connection.execute(command)
@@ -49,9 +50,10 @@ class ReportStore(IntentClient):
             ) from error
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """Report that this host has removed all other topologies. failed: except these -> why.
+        """Report that this host has removed all topologies except the topologies named in `there`.
 
-        Raises Unreachable, ApplyError.
+        `failed` maps each topology that could not be removed to the reason. Raises Unreachable and
+        ApplyError.
         """
         command = RemovedCommand(self._replica, self.host, there, failed)
         with self._reading():
@@ -60,45 +62,51 @@ class ReportStore(IntentClient):
             self._connection.execute(command)
 
     def watch_reports(self, lost: Callable[[], None]) -> None:
-        """Set the callback for a deleted report or own row of this host, in the connection's thread.
+        """Set the function to call when this host's registration or one of its status reports is deleted.
 
-        It returns at once.
+        The function runs in the connection's thread and must return immediately.
         """
         self._connection.idl.reporting_host = self.host
         self._connection.on_lost_report = lost
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
-        """Report tunnels of this host that carry nothing: (topology, bridge, bridge).
+        """Report this host's failed tunnels, each given as (topology, bridge, bridge).
 
-        Those to hosts where no daemon ever ran are left out: while a thousand hosts start one by one, all
-        would report all others. Each reports once it has started. Raises Unreachable, ApplyError.
+        Tunnels to hosts whose daemon has never run are omitted. Otherwise, while a thousand hosts start one
+        by one, each host would report all other hosts. A new host reports its own failed tunnels after it
+        starts. Raises Unreachable and ApplyError.
         """
         with self._reading():
-            intent, known = self._replica.intent(), {row.name for row in self._replica.hosts()}
+            intent, registered = self._replica.intent(), {row.name for row in self._replica.hosts()}
             hosts = {name: daemons(intent[name].topology) for name, _, _ in failed if name in intent}
         rows = [
             {"topology": name, "a": a, "b": b}
             for name, a, b in sorted(failed)
-            if name in hosts and {hosts[name].get(a), hosts[name].get(b)} <= known
+            if name in hosts and {hosts[name].get(a), hosts[name].get(b)} <= registered
         ]
         self._replace_own_rows(FAILED_TUNNEL, rows)
 
     def guests_on_their_way(self) -> tuple[tuple[Move, ...], tuple[Arrival, ...]]:
-        """VMs in live migration, as reported by all hosts. Raises Unreachable."""
+        """Return the handovers and arrivals that all hosts report for migrating VMs. Raises Unreachable."""
         with self._reading():
             tables = self._replica.tables
-            handed = moves(tables, self._replica.handed)
-            return tuple(move for some in handed.values() for move in some), arrivals(tables)
+            handovers = moves(tables, self._replica.handed)
+            return tuple(move for topology_moves in handovers.values() for move in topology_moves), arrivals(
+                tables
+            )
 
     def report_guests(self, handed: Collection[Move], coming: Collection[Arrival]) -> None:
-        """Report VMs that this host handed over, and those that have a port here and run elsewhere.
+        """Report the VMs that are migrating from or to this host.
 
-        The former take effect here at once, and `on_change` is called: so this host redirects their traffic
-        while others learn of it. Raises Unreachable, ApplyError.
+        `handed` contains the VMs that this host has handed over. `coming` contains the VMs that have a port
+        here but still run on another host.
+
+        Handovers take effect locally at once and trigger `on_change`. This host therefore redirects a VM's
+        traffic before the other hosts learn of the migration. Raises Unreachable and ApplyError.
         """
         with self._reading():
-            news = self._replica.hand_over(Handed(self.host, frozenset(handed)))
-        if news:
+            has_changed = self._replica.hand_over(Handed(self.host, frozenset(handed)))
+        if has_changed:
             self._connection.call(self._connection.on_change)
         self._replace_own_rows(MOVE, [move._asdict() for move in sorted(handed)])
         self._replace_own_rows(ARRIVAL, [arrival._asdict() for arrival in sorted(coming)])
@@ -110,12 +118,12 @@ class ReportStore(IntentClient):
         lost: Collection[tuple[str, str]] = (),
         running: Collection[str] = (),
     ) -> None:
-        """Report the NICs on this host that joined a network by its name, and allocate their missing values.
+        """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
-        `known` contains deleted reports. A NIC that has such a report gets the same values again. `lost`
-        contains the (domain, MAC address) of each NIC whose former host has failed. The reports of the former
-        host stop counting unless that host disputes the claim. `running` contains the UUIDs of the domains
-        that are active on this host.
+        `known` contains deleted reports. A NIC that has such a report gets the same addresses and numbers
+        again. `lost` contains the (domain, MAC address) of each NIC whose former host has failed. The reports
+        of the former host are overridden unless that host disputes the claim. `running` contains the UUIDs of
+        the domains that are active on this host.
 
         Raises Unreachable and ApplyError.
         """
@@ -126,12 +134,15 @@ class ReportStore(IntentClient):
             write_members(command, self._connection.execute)
 
     def handover(self, move: Move) -> str:
-        """Unique identifier of a hand-over; '' where it was taken back. Raises Unreachable."""
+        """Return the unique ID of a VM's handover, or '' if it was withdrawn. Raises Unreachable."""
         with self._reading():
             return handover(self._replica.tables, move)
 
     def migrations(self, host: str = "") -> tuple[MigrationView, ...]:
-        """Migration records of VMs that went to a host, or to any, the latest last. Raises Unreachable."""
+        """Return the migrations to `host`, or all migrations if `host` is empty, oldest first.
+
+        Raises Unreachable.
+        """
         with self._reading():
             rows = MigrationRows.of(self._replica.tables, host)
         return rows.migrations()
@@ -139,7 +150,10 @@ class ReportStore(IntentClient):
     def wait_migration(
         self, host: str, found: Callable[[MigrationView], bool], timeout: float
     ) -> MigrationView | None:
-        """Block until there is such a migration to a host, or for `timeout` seconds."""
+        """Wait for a migration to `host` that satisfies the predicate `found`, and return that migration.
+
+        Return None after `timeout` seconds.
+        """
 
         def first() -> MigrationView | None:
             return next(filter(found, MigrationRows.of(self._replica.tables, host).migrations()), None)
@@ -148,46 +162,49 @@ class ReportStore(IntentClient):
             return self._connection.updated.wait_for(first, timeout)
 
     def kept_migrations(self) -> tuple[tuple[MigrationView, ...], tuple[Departure, ...]]:
-        """Records that this host keeps of VMs that came and that left. Raises Unreachable."""
+        """Return this host's records of incoming and outgoing migrations. Raises Unreachable."""
         with self._reading():
             rows = MigrationRows.of(self._replica.tables, self.host)
-        left = sorted(one for (host, _), one in rows.left.items() if host == self.host)
-        return tuple(rows.records()), tuple(left)
+        departures = sorted(departure for (host, _), departure in rows.left.items() if host == self.host)
+        return tuple(rows.records()), tuple(departures)
 
     def keep_migrations(self, came: Collection[MigrationView], left: Collection[Departure]) -> None:
-        """Replace the migration records of this host. Raises Unreachable, ApplyError."""
+        """Replace the migration records of this host. Raises Unreachable and ApplyError."""
         self._replace_own_rows(MIGRATION, records_as_rows(came))
-        self._replace_own_rows(DEPARTURE, [one._asdict() for one in left])
+        self._replace_own_rows(DEPARTURE, [departure._asdict() for departure in left])
 
     def _replace_own_rows(self, table: str, rows: Collection[Mapping[str, str | int]]) -> None:
-        """Replace this host's rows of a table; nothing is written where they are equal."""
+        """Replace this host's rows in a table, unless the rows are already up to date."""
         command = OwnRowsCommand(self._replica, self.host, table, rows)
         with self._reading():
-            said = command.said
-        if not said:
+            is_up_to_date = command.said
+        if not is_up_to_date:
             self._connection.execute(command)
 
     def applied(self) -> Mapping[str, tuple[int, str, str]]:
-        """Topology -> (generation, status, reason) as last reported by this host. Raises Unreachable."""
+        """Return the (generation, status, reason) that this host last reported for each topology.
+
+        Raises Unreachable.
+        """
         with self._reading():
             rows = self._replica.applied(self.host)
             return {name: (row.generation, row.status, row.reason) for name, row in rows.items()}
 
     def reports(self, topology: str) -> Mapping[str, Report]:
-        """Host -> its last report on a topology. Raises Unreachable."""
+        """Return the latest status reports for a topology, by host name. Raises Unreachable."""
         with self._reading():
             return self._reports(topology)
 
     def all_reports(self) -> Mapping[str, Mapping[str, Report]]:
-        """Topology -> `reports` of it. Raises Unreachable."""
-        found = defaultdict[str, dict[str, Report]](dict)
+        """Return all status reports, by topology name and then by host name. Raises Unreachable."""
+        reports = defaultdict[str, dict[str, Report]](dict)
         with self._reading():
             for row in self._replica.tables[APPLIED].rows.values():
-                found[row.topology][row.host] = Report(row.generation, row.status, row.reason)
-        return found
+                reports[row.topology][row.host] = Report(row.generation, row.status, row.reason)
+        return reports
 
     def wait_reports(self, topology: str, seen: Mapping[str, Report], timeout: float) -> None:
-        """Block until reports differ from those seen, or for `timeout` seconds."""
+        """Wait at most `timeout` seconds until the status reports for a topology differ from `seen`."""
         with self._connection.updated:
             self._connection.updated.wait_for(lambda: self._reports(topology) != seen, timeout)
 
@@ -196,9 +213,9 @@ class ReportStore(IntentClient):
         return {r.host: Report(r.generation, r.status, r.reason) for r in rows if r.topology == topology}
 
     def register(self) -> None:
-        """Register this host and its address; an unchanged row is not written.
+        """Register this host and its address, unless the registration is already up to date.
 
-        Raises Unreachable, ApplyError.
+        Raises Unreachable and ApplyError.
         """
         command = RegisterCommand(self._replica, self.host, self._address)
         with self._reading():
@@ -207,7 +224,10 @@ class ReportStore(IntentClient):
             self._connection.execute(command)
 
     def hosts(self) -> Mapping[str, StoredHost]:
-        """Every host ever registered, by name. Raises Unreachable, at once where none was ever read."""
+        """Return all registered hosts by name.
+
+        Raises Unreachable at once if the database was never loaded.
+        """
         if not self._connection.idl.has_ever_connected():
             raise self._connection.unreachable()
         applied: dict[str, dict[str, int]] = defaultdict(dict)
@@ -224,8 +244,9 @@ class ReportStore(IntentClient):
             }  # fmt: skip
 
     def forget_host(self, name: str) -> None:
-        """Delete all reports of a host; one that still runs reports again.
+        """Delete the registration and all reports of a host.
 
-        Raises NotFound, Conflict where a topology has a part there, Unreachable, ApplyError.
+        A host that is still running writes its reports again. Raises Conflict if a topology still uses the
+        host. Also raises NotFound, Unreachable and ApplyError.
         """
         self._connection.execute(ForgetHostCommand(self._replica, name))

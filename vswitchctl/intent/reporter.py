@@ -1,4 +1,4 @@
-"""Background writer of status reports to the intent database, with retries."""
+"""Write status reports to the intent database in the background, and retry failed writes."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 RETRY_INTERVAL = 1.0
-"""Delay of a retry, after a failure that usually took the database's timeout already."""
+"""The seconds before a failed write is retried. The write has usually already waited for a timeout."""
 
 
 class Reporter:
-    """The database as the reconcile loop needs it: neither reads nor reports wait for it.
+    """Gives the reconcile loop non-blocking access to the intent database.
 
-    A thread writes the latest report on each subject, retries until the database has it, and repeats it where
-    the database has lost something.
+    A background thread writes the latest report on each subject, and retries until the write succeeds. If the
+    database loses a report, the thread writes the report again.
     """
 
     def __init__(self, store: IntentDatabase) -> None:
@@ -40,33 +40,33 @@ class Reporter:
         store.watch_reports(self._repeat_reports)
 
     def read(self) -> Intent:
-        """See `IntentDatabase.read`."""
+        """Return all stored topologies. See `IntentDatabase.read`."""
         return self._store.read()
 
     def applied(self) -> Mapping[str, tuple[int, str, str]]:
-        """See `IntentDatabase.applied`."""
+        """Return the status that this host last reported for each topology. See `IntentDatabase.applied`."""
         return self._store.applied()
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
-        """See `IntentDatabase.report`; returns at once and raises nothing."""
+        """Queue a report of a topology's status on this host. See `IntentDatabase.report`."""
         self._enqueue(f"topology/{topology}", partial(self._report, topology, generation, status, reason))
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """See `IntentDatabase.report_removed`; returns at once and raises nothing."""
+        """Queue a report of the topologies that this host removed. See `IntentDatabase.report_removed`."""
         self._enqueue("removed topologies", partial(self._store.report_removed, there, failed))
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
-        """See `IntentDatabase.report_tunnels`; returns at once and raises nothing."""
+        """Queue a report of this host's failed tunnels. See `IntentDatabase.report_tunnels`."""
         if failed != self._failed:
             self._failed = failed
             self._enqueue("tunnels", partial(self._store.report_tunnels, failed))
 
     def keep_migrations(self, came: tuple[MigrationView, ...], left: tuple[Departure, ...]) -> None:
-        """See `IntentDatabase.keep_migrations`; returns at once and raises nothing."""
+        """Queue a write of this host's migration records. See `IntentDatabase.keep_migrations`."""
         self._enqueue("migrations", partial(self._store.keep_migrations, came, left))
 
     def close(self) -> None:
-        """End the thread after the report in progress. The next daemon writes the remaining reports."""
+        """Stop the thread after its current write. Pending reports are left for the daemon's next start."""
         self._worker.close()
 
     def _enqueue(self, subject: str, write: Callable[[], None]) -> None:

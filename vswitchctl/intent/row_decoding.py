@@ -27,7 +27,7 @@ from vswitchctl.topology.object_reuse import alike
 
 
 def to_stored(root: Part) -> Stored:
-    """The topology that these rows hold. Raises InvalidTopology where another client made them invalid."""
+    """Decode a topology from its rows. Raises InvalidTopology if another client wrote invalid rows."""
     tags = root.work_out("tags", _tags, root.parts[NETWORKS])
     return Stored(
         _decode(root),
@@ -49,23 +49,23 @@ def _tags(networks: Mapping[Key, Part]) -> dict[str, int]:
 
 def _vnis(networks: Mapping[Key, Part]) -> dict[str, int]:
     ordered = sorted(networks.values(), key=lambda part: part.columns["position"])
-    found = {part.columns["name"]: part.columns["tunnel_key"] for part in ordered}
-    return {name: vni for name, vni in found.items() if vni}
+    vnis = {part.columns["name"]: part.columns["tunnel_key"] for part in ordered}
+    return {name: vni for name, vni in vnis.items() if vni}
 
 
 def _decode(part: Part) -> Any:
-    """The model's object for these rows, cached: unchanged parts keep theirs."""
+    """Return the model object for a row and its children. The object is cached until the rows change."""
     if part.decoded is None:
         try:
             part.decoded = _made(part)
         except ValidationError as error:
-            raise InvalidTopology(tuple(_finding(part, found) for found in error.errors())) from error
+            raise InvalidTopology(tuple(_finding(part, details) for details in error.errors())) from error
         part.former = None
     return part.decoded
 
 
 def _made(part: Part) -> Any:
-    """Make the model's object. Raises ValidationError."""
+    """Build the model object for a row and its children. Raises ValidationError."""
     table = part.table
     value: dict[str, Any] = {
         attribute: codec.decode(part.columns[table.column(attribute)])
@@ -78,8 +78,8 @@ def _made(part: Part) -> Any:
             details = {"type": "json_invalid", "loc": (EXTRA_KEYS,), "msg": str(error)}
             raise InvalidTopology((_finding(part, details),)) from error
     for attribute, columns in held_attributes(table).items():
-        below = (part.parts[held.column] for held in columns)
-        value[attribute] = part.work_out(attribute, partial(_decode_below, columns), *below)
+        children = (part.parts[held.column] for held in columns)
+        value[attribute] = part.work_out(attribute, partial(_decode_below, columns), *children)
     if table is NETWORK:
         unpack_group_settings(value)
     if table is TOPOLOGY:
@@ -88,27 +88,32 @@ def _made(part: Part) -> Any:
         return value[table.bare]
     if part.former is None:
         return table.model.model_validate({**table.constant, **value}, context=STORED)
-    # Only what changed is made and checked again: the rest stays the same objects.
+    # Validate only the changed attributes, and reuse the previous objects for all other attributes.
     model, values = part.former
     changed = {name: new for name, new in value.items() if name not in values or not alike(new, values[name])}
-    checked = table.model.model_validate({**table.constant, "name": value["name"], **changed}, context=STORED)
+    validated = table.model.model_validate(
+        {**table.constant, "name": value["name"], **changed}, context=STORED
+    )
     return model.model_copy(
-        update={name: _uncopied(getattr(checked, name), given) for name, given in changed.items()}
+        update={name: _uncopied(getattr(validated, name), given) for name, given in changed.items()}
     )
 
 
 def _uncopied(checked: Any, given: Any) -> Any:
-    """What was checked, with the given object for each list of ACL rules that the check has only copied."""
+    """Return the validated value `checked`, reusing the original tuples of ACL rules from `given`.
+
+    A tuple is reused only if the validation copied the tuple without changing it.
+    """
     if not isinstance(checked, dict):
         return checked
     return {
-        name: given[name] if isinstance(one, tuple) and same(one, given[name]) else one
-        for name, one in checked.items()
+        name: given[name] if isinstance(value, tuple) and same(value, given[name]) else value
+        for name, value in checked.items()
     }
 
 
 def _decode_below(columns: Sequence[Held], *parts: Mapping[Key, Part]) -> Any:
-    """An attribute of the model from the parts of the columns that hold it."""
+    """Decode one attribute of the model from the child rows that store the attribute."""
     children = [child for held in parts for child in held.values()]
     if columns[0].form == "single":
         return _decode(children[0]) if children else None
@@ -119,27 +124,27 @@ def _decode_below(columns: Sequence[Held], *parts: Mapping[Key, Part]) -> Any:
 
 
 def _finding(part: Part, found: Any) -> str:
-    what = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
+    label = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
     if found["type"] == "extra_forbidden":
         return (
-            f"the database contains the key '{'.'.join(map(str, found['loc']))}' for {what}, but this "
+            f"the database contains the key '{'.'.join(map(str, found['loc']))}' for {label}, but this "
             "release of vswitchctl does not know the key; upgrade vswitchctl on this host, or remove the key "
             "on a host that runs a newer release"
         )
     return (
-        f"the database contains an invalid value for {what}. The key {'.'.join(map(str, found['loc']))} has "
+        f"the database contains an invalid value for {label}. The key {'.'.join(map(str, found['loc']))} has "
         f"this error: {found['msg']}; apply the topology file again, or destroy the topology"
     )
 
 
 def sources_of(root: Part) -> Mapping[str, str]:
-    """Entity path -> 'file:line' of every entity that has one."""
-    own = {"topology": root.columns["source"]} if root.columns.get("source") else {}
-    below = (
+    """Map the path of each entity to its source location ('file:line'), if the location is known."""
+    root_source = {"topology": root.columns["source"]} if root.columns.get("source") else {}
+    child_sources = (
         root.work_out(f"sources of {held.column}", _sources_below, root.parts[held.column])
         for held in root.table.holds
     )
-    return ChainMap(own, *below)
+    return ChainMap(root_source, *child_sources)
 
 
 def _sources_below(parts: Mapping[Key, Part]) -> dict[str, str]:
@@ -147,14 +152,18 @@ def _sources_below(parts: Mapping[Key, Part]) -> dict[str, str]:
 
 
 def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
-    """Sources of a part and all below it. number: its place among its siblings."""
+    """Yield (entity path, 'file:line') for a row and its descendants.
+
+    `number` is the row's position among its siblings.
+    """
     name = part.columns.get("name", "")
     if part.columns.get("source"):
         entity = part.table.entity.format(name=name, parent=parent, number=number)
         yield entity, part.columns["source"]
     for held in part.table.holds:
         parts = part.parts[held.column]
-        if parts:  # an unchanged ACL is not walked again when another one changes
+        # Source locations are cached for each ACL, so only the rules of a changed ACL are read again.
+        if parts:
             yield from part.work_out(f"sources of {held.column}", _sources_held, name, parts).items()
 
 
@@ -171,10 +180,13 @@ def _places(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]:
 
 
 def _places_held(rules: Mapping[Key, Part]) -> tuple[int, ...]:
-    """Sequence numbers of rules; () where they are not ascending, as before this column, when all were 0."""
+    """Return the sequence numbers of an ACL's rules, or () if the numbers do not ascend.
+
+    All numbers are 0 in rows that were written before the column `place` existed.
+    """
     ordered = sorted(rules.values(), key=lambda rule: rule.columns["position"])
-    found = (0, *(rule.columns["place"] for rule in ordered))
-    return found[1:] if all(low < high for low, high in pairwise(found)) else ()
+    numbers = (0, *(rule.columns["place"] for rule in ordered))
+    return numbers[1:] if all(low < high for low, high in pairwise(numbers)) else ()
 
 
 def refuse_unknown_keys(stored: Part) -> None:

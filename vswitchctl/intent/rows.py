@@ -40,7 +40,7 @@ from vswitchctl.model.topology import Topology
 T = TypeVar("T")
 
 Key = tuple[str, int]
-"""Key of a part in its column: its identity, and its number among parts of the same identity."""
+"""A row is identified among its siblings by its name and an index that distinguishes equal names."""
 
 NETWORKS = next(held.column for held in TOPOLOGY.holds if held.table is NETWORK)
 UPLINKS = next(held.column for held in TOPOLOGY.holds if held.table is UPLINK)
@@ -51,21 +51,28 @@ RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)
 INTERFACES = next(held.column for held in NAMESPACE.holds if held.table is INTERFACE)
 
 _NOTHING: Mapping[type, Value] = {dict: {}, list: []}
-"""Empty values, which all parts share: most columns of most rows are. No value is ever changed in place."""
+"""All rows share one empty dict and one empty list, because most columns are empty.
+
+Sharing is safe because column values are never modified in place.
+"""
 
 POSITION_STRIDE = 1 << 20
-"""The gap between siblings: room for 20 insertions at the same place before all are renumbered."""
+"""The gap between the positions of sibling rows allows 20 insertions at one place without renumbering."""
 
 
 @dataclass(slots=True)
 class Part:
-    """One row and everything it holds. parts: column -> key -> part.
+    """A database row together with its child rows.
 
-    row: its UUID, once it is stored. decoded: the model's object, once it was made. made_of: the one that the
-    rows were made of. values: of a topology, what `decoded` was made of. former: for a row that was read
-    again, the earlier object and values. kept: cached results made from `parts`.
+    - `parts` contains the child rows, by column and key.
+    - `row` is the UUID of the row after it has been stored.
+    - `decoded` caches the model object that was decoded from the row.
+    - `made_of` is the model object from which the row was encoded.
+    - `values` contains the attributes from which a topology was decoded.
+    - `former` contains the previous `decoded` and `values` after the row has been read again.
+    - `kept` caches results that were computed from the child rows.
 
-    Two parts are equal where the rows hold the same, at the same places, with the same sources.
+    Two instances are equal if their rows have the same values, positions and source locations.
     """
 
     table: Table
@@ -79,9 +86,10 @@ class Part:
     kept: dict[str, Latest[Any]] | None = field(default=None, compare=False)
 
     def work_out(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
-        """`function(*inputs)`; of a topology or an ACL memoized by the identity of the last inputs.
+        """Return `function(*inputs)`, and cache the result if this row is a topology or an ACL.
 
-        Other entities are many, and hold a few rows each: their results would take more memory than they do.
+        The cached result is reused while the inputs are the same objects. Other entities are numerous and
+        small, so their caches would use more memory than the entities themselves.
         """
         if self.table is not TOPOLOGY and self.table is not ACL:
             return function(*inputs)
@@ -93,39 +101,42 @@ class Part:
         return result
 
     def renewed(self, columns: dict[str, Value], parts: dict[str, dict[Key, Part]]) -> Part:
-        """The same row, read again, with the cached results of what did not change."""
-        known = self.table is TOPOLOGY and self.decoded is not None
-        former = (self.decoded, self.values or {}) if known else self.former
+        """Return a copy of this row with new columns and children. Valid cached results are kept."""
+        is_decoded_topology = self.table is TOPOLOGY and self.decoded is not None
+        former = (self.decoded, self.values or {}) if is_decoded_topology else self.former
         if columns.get(EXTRA_KEYS) != self.columns.get(EXTRA_KEYS):
-            former = None  # The earlier object may have a key that was removed.
-        # Where only its source line changed, the object is the same; so is every flow that is made of it.
-        same = not parts and all(columns[name] == self.columns[name] for name in self.table.modelled)
-        decoded = self.decoded if same else None
+            # The previous model object cannot be reused, because it may contain a key that was removed.
+            former = None
+        # Keep the model object if only metadata such as the source line has changed. The flows that were
+        # compiled from the object can then be reused.
+        is_unchanged = not parts and all(columns[name] == self.columns[name] for name in self.table.modelled)
+        decoded = self.decoded if is_unchanged else None
         return Part(self.table, columns, parts, self.row, decoded, former=former, kept=self.kept)
 
     def keep(self) -> None:
-        """Take what these rows were made of for what they hold, once they are stored as they are.
+        """Cache the model objects from which these rows were encoded, so the rows need no decoding.
 
-        A topology itself is made anew of the same parts, so nothing that depends on them is compiled again.
+        Call this method only after the rows were stored unchanged. The topology object is rebuilt from the
+        same entity objects, so the entities are not compiled again.
         """
         if self.table is TOPOLOGY:
             names = (*self.table.columns, *held_attributes(self.table))
             self.former = self.made_of, {name: getattr(self.made_of, name) for name in names}
-        for held in self.parts.values():
-            for part in held.values():
+        for children in self.parts.values():
+            for part in children.values():
                 part.decoded = part.made_of
                 part.keep()
 
     def walk(self) -> Iterator[Part]:
-        """This part and all below it."""
+        """Yield this row and all of its descendants."""
         yield self
-        for held in self.parts.values():
-            for part in held.values():
+        for children in self.parts.values():
+            for part in children.values():
                 yield from part.walk()
 
 
 def keyed(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
-    """Parts of one column by their keys. Equal siblings (parallel links) are told apart by their order."""
+    """Index sibling rows by key. Rows with equal names, such as parallel links, are numbered in order."""
     seen: dict[str, int] = {}
     result: dict[Key, Part] = {}
     for part in parts:
@@ -146,10 +157,10 @@ def to_part(
     vnis: Mapping[str, int] | None = None,
     places: Places = NO_PLACES,
 ) -> Part:
-    """The rows of `topology`, without generation and revision, which only the writer knows.
+    """Encode a topology as rows. The caller must add the generation and the revision.
 
-    home: the host of nodes that name none. stored: the present rows, so that siblings keep their positions
-    where they can.
+    `home` is the host of nodes that do not specify a host. `stored` contains the current rows, whose
+    positions are preserved if possible.
     """
     root = _encode(TOPOLOGY, _Item("", 0, topology), "", sources)
     for part in root.parts[NETWORKS].values():
@@ -170,9 +181,9 @@ def to_part(
     root.parts[CLAIMS] = keyed(
         CLAIM,
         (
-            Part(CLAIM, {"host": host, "device": what, "topology": topology.name, "entity": entity}, leaf)
-            for host, what, entity in sorted(
-                (host or home, what, entity) for host, what, entity in claims(topology, zones, vnis)
+            Part(CLAIM, {"host": host, "device": resource, "topology": topology.name, "entity": entity}, leaf)
+            for host, resource, entity in sorted(
+                (host or home, resource, entity) for host, resource, entity in claims(topology, zones, vnis)
             )
         ),
     )
@@ -181,35 +192,37 @@ def to_part(
 
 
 def with_child(root: Part, column: str, child: Part) -> Part:
-    """The rows of a topology with one entity added or replaced; all others are the same objects."""
+    """Return the rows of a topology with one entity added or replaced. All other rows are reused."""
     siblings = root.parts[column]
     key = child.columns["name"], 0
-    there = siblings.get(key)
-    last = max((part.columns["position"] for part in siblings.values()), default=0)
-    _place(child, there)
-    child.columns["position"] = there.columns["position"] if there is not None else last + POSITION_STRIDE
+    existing = siblings.get(key)
+    last_position = max((part.columns["position"] for part in siblings.values()), default=0)
+    _place(child, existing)
+    child.columns["position"] = (
+        existing.columns["position"] if existing is not None else last_position + POSITION_STRIDE
+    )
     return replace(root, parts={**root.parts, column: {**siblings, key: child}})
 
 
 def without_child(root: Part, column: str, name: str) -> Part:
-    """The rows of a topology without one entity."""
+    """Return the rows of a topology without the named entity."""
     siblings = {key: part for key, part in root.parts[column].items() if key[0] != name}
     return replace(root, parts={**root.parts, column: siblings})
 
 
 def entity_part(table: Table, name: str, value: Any, sources: Mapping[str, str]) -> Part:
-    """The rows of one entity, before it has a position among its siblings."""
+    """Encode one entity as rows. The caller must assign the entity's position among its siblings."""
     return _encode(table, _Item(name, 0, value), "", sources)
 
 
 def place_rules(acl: Part, places: Sequence[int]) -> None:
-    """Store the sequence number of each rule of an ACL; 0 where there is none."""
+    """Write the sequence numbers in `places` to the rows of an ACL's rules, or 0 if `places` is empty."""
     for index, rule in enumerate(acl.parts[RULES].values()):
         rule.columns["place"] = places[index] if places else 0
 
 
 def interfaces_of(root: Part) -> Iterator[tuple[str, Part]]:
-    """('node:interface', its row) of every interface."""
+    """Yield ('node:interface', row) for every interface of a topology."""
     return _interfaces(*_endpoint_nodes(root))
 
 
@@ -218,25 +231,25 @@ def _endpoint_nodes(root: Part) -> list[Mapping[Key, Part]]:
 
 
 def _interfaces(*nodes: Mapping[Key, Part]) -> Iterator[tuple[str, Part]]:
-    for held in nodes:
-        for node in held.values():
+    for node_rows in nodes:
+        for node in node_rows.values():
             for part in node.parts[INTERFACES].values():
                 yield f"{node.columns['name']}:{part.columns['name']}", part
 
 
 def zones_of(root: Part) -> dict[str, int]:
-    """Endpoint, or 'routers/NAME' -> conntrack zone, where one is stored."""
+    """Return the stored conntrack zones, keyed by 'node:interface' or by 'routers/NAME'."""
     return root.work_out("zones", _zones, root.parts[ROUTERS], *_endpoint_nodes(root))
 
 
 def _zones(routers: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str, int]:
-    translating = ((f"{ROUTERS}/{part.columns['name']}", part) for part in routers.values())
-    found = chain(_interfaces(*nodes), translating)
-    return {end: part.columns["zone"] for end, part in found if part.columns["zone"]}
+    router_rows = ((f"{ROUTERS}/{part.columns['name']}", part) for part in routers.values())
+    rows = chain(_interfaces(*nodes), router_rows)
+    return {end: part.columns["zone"] for end, part in rows if part.columns["zone"]}
 
 
 def limited_of(root: Part) -> Iterator[tuple[str, Part]]:
-    """('node:interface' or the uplink's name, its row) of all that may have limits."""
+    """Yield (name, row) for every interface and uplink, which are the entities that can have rate limits."""
     return _limited(root.parts[UPLINKS], *_endpoint_nodes(root))
 
 
@@ -247,7 +260,10 @@ def _limited(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> Iterato
 
 
 def meters_of(root: Part) -> dict[str, int]:
-    """Endpoint or uplink -> meter number, as stored. The column has it plus one, for 0 is none."""
+    """Return the stored meter number of each interface and uplink that has a meter.
+
+    The column stores the number plus 1, because the value 0 means that there is no meter.
+    """
     return root.work_out("meters", _meters, root.parts[UPLINKS], *_endpoint_nodes(root))
 
 
@@ -257,7 +273,7 @@ def _meters(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str
 
 
 class _Item(NamedTuple):
-    """An entity of the model. rank: its index among its siblings."""
+    """An entity of the topology model, with its name and its index (`rank`) among its siblings."""
 
     name: str
     rank: int
@@ -265,7 +281,7 @@ class _Item(NamedTuple):
 
 
 def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) -> Part:
-    """The rows of one entity, at the position that it has where none of its siblings is stored."""
+    """Encode one entity and its children as rows, with default positions that ignore the stored rows."""
     name, rank, value = item
     columns: dict[str, Value] = {}
     for attribute, column, encode in _encoders(table):
@@ -284,21 +300,21 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
         columns["source"] = sources.get(entity, "")
     parts: dict[str, dict[Key, Part]] = {}
     for held in table.holds:
-        below = value if table.bare else getattr(value, held.attribute)
-        items = _items(held, below) if below or held.form == "single" else ()
-        encoded = [_encode(held.table, one, name, sources) for one in items]
+        children = value if table.bare else getattr(value, held.attribute)
+        items = _items(held, children) if children or held.form == "single" else ()
+        encoded = [_encode(held.table, child, name, sources) for child in items]
         parts[held.column] = keyed(held.table, encoded) if encoded else _NOTHING[dict]
     return Part(table, columns, parts or _NOTHING[dict], made_of=value)
 
 
 @cache
 def _encoders(table: Table) -> tuple[tuple[str, str, Callable[[Any], Value]], ...]:
-    """(attribute of the model, its column, how that is encoded)."""
+    """Return (model attribute, column name, encoding function) for each attribute that has a column."""
     return tuple((name, table.column(name), codec.encode) for name, codec in table.columns.items())
 
 
 def _items(held: Held, value: Any) -> list[_Item]:
-    """The items of an attribute that belong into this column."""
+    """Return the entities in the model attribute `value` that are stored in the column `held.column`."""
     if held.form == "single":
         pairs: Iterable[tuple[str, Any]] = () if value is None else (("", value),)
     elif held.form == "named":
@@ -306,15 +322,18 @@ def _items(held: Held, value: Any) -> list[_Item]:
     else:
         named_by = held.table.named_by
         pairs = ((named_by(item) if named_by is not None else "", item) for item in value)
-    found: Iterable[tuple[int, tuple[str, Any]]] = enumerate(pairs)
+    entries: Iterable[tuple[int, tuple[str, Any]]] = enumerate(pairs)
     for attribute, implied in held.table.constant.items():
-        found = [one for one in found if getattr(one[1][1], attribute) == implied]
-    return [_Item(name, rank, item) for rank, (name, item) in found]
+        entries = [entry for entry in entries if getattr(entry[1][1], attribute) == implied]
+    return [_Item(name, rank, item) for rank, (name, item) in entries]
 
 
 @cache
 def held_attributes(table: Table) -> Mapping[str, Sequence[Held]]:
-    """The model's attribute -> the columns that hold it. Several may share one (`nodes`), and its order."""
+    """Map each model attribute that contains child entities to the columns that store the children.
+
+    An attribute such as `nodes` is spread over several columns, whose rows share one sequence of positions.
+    """
     result: dict[str, list[Held]] = {}
     for held in table.holds:
         result.setdefault(held.attribute, []).append(held)
@@ -322,38 +341,42 @@ def held_attributes(table: Table) -> Mapping[str, Sequence[Held]]:
 
 
 def _place(part: Part, stored: Part | None) -> None:
-    """Let rows keep their stored positions where they can, so that they are not written again."""
+    """Give rows their stored positions if possible, so that the rows need not be written again."""
     if stored is None:
         return
     for columns in held_attributes(part.table).values():
-        here = {
+        new_rows = {
             (held.column, key): child for held in columns for key, child in part.parts[held.column].items()
         }
-        there = {
+        stored_rows = {
             (held.column, key): child
             for held in columns
             for key, child in stored.parts.get(held.column, {}).items()
         }
-        for where, child in here.items():
-            _place(child, there.get(where))
+        for row_key, child in new_rows.items():
+            _place(child, stored_rows.get(row_key))
         if columns[0].form == "single":
             continue
-        order = sorted(here, key=lambda where: here[where].columns["position"])
-        placed = positions(order, {where: child.columns["position"] for where, child in there.items()})
-        for where, position in zip(order, placed, strict=True):
-            here[where].columns["position"] = position
+        order = sorted(new_rows, key=lambda row_key: new_rows[row_key].columns["position"])
+        placed = positions(
+            order, {row_key: child.columns["position"] for row_key, child in stored_rows.items()}
+        )
+        for row_key, position in zip(order, placed, strict=True):
+            new_rows[row_key].columns["position"] = position
 
 
 def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> dict[Key, Part]:
-    """One column's children, each at its position; stored rows that keep theirs are the same objects."""
-    known = {key: child.columns["position"] for key, child in stored.items()}
+    """Assign positions to the child rows of one column. Stored rows that do not move are reused."""
+    stored_positions = {key: child.columns["position"] for key, child in stored.items()}
     placed = {}
-    for (key, child), position in zip(children.items(), positions(list(children), known), strict=True):
-        there = stored.get(key)
-        if child is not there:
-            _place(child, there)
+    for (key, child), position in zip(
+        children.items(), positions(list(children), stored_positions), strict=True
+    ):
+        stored_child = stored.get(key)
+        if child is not stored_child:
+            _place(child, stored_child)
             child.columns["position"] = position
-        elif position != known[key]:
+        elif position != stored_positions[key]:
             placed[key] = replace(child, columns={**child.columns, "position": position})
             continue
         placed[key] = child
@@ -361,7 +384,11 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
 
 
 def positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> list[int]:
-    """Ascending positions for siblings in this order; those stored keep theirs, if order and gaps allow."""
+    """Return ascending positions for the sibling rows in `order`.
+
+    The rows keep their `stored` positions unless their order has changed or a gap is too small for the new
+    rows.
+    """
     fixed = [stored.get(key) for key in order]
     highest = max((position for position in fixed if position is not None), default=0)
     placed: list[int] = []

@@ -1,7 +1,7 @@
-"""Stable sequence numbers for ACL rules, from 1: they stay while other rules are added or removed. Pure.
+"""Assign sequence numbers to ACL rules that remain stable when other rules are added or removed.
 
-The priority and the cookie of a rule's flows derive from its number. So inserting a rule changes only its own
-flows; those of others stay, with their counters.
+Sequence numbers start at 1. The priority and the cookie of a rule's flows derive from the rule's number.
+Inserting a rule therefore leaves the flows and counters of the other rules unchanged.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from vswitchctl.model.document.acl import MAX_RULES, Rule
 from vswitchctl.model.state.intent import Acls, Places, places_in
 
 STEP = 16
-"""The gap left after a rule where there is room: rules are often inserted at the same place again."""
+"""The preferred gap between the numbers of ACL rules. Users often insert several rules at one place."""
 
 
 def allocate_places(acls: Acls, former: Acls, places: Places) -> dict[str, tuple[int, ...]]:
-    """Number all rules; existing ones keep theirs, except the fewest that must make room.
+    """Assign a sequence number to every ACL rule, renumbering as few existing rules as possible.
 
-    An edited rule keeps its number. former, places: the present rules and numbers.
+    An edited rule keeps its number. `former` contains the current rules, and `places` contains their numbers.
     """
     return {
         name: _kept(rules, former[name], places_in(former, places, name))
@@ -34,19 +34,24 @@ def allocate_places(acls: Acls, former: Acls, places: Places) -> dict[str, tuple
 def _kept(rules: Sequence[Rule], former: Sequence[Rule], places: Sequence[int]) -> tuple[int, ...]:
     if rules == former:
         return tuple(places)
-    found: list[int | None] = [None] * len(rules)
-    for same, low, high, at, end in SequenceMatcher(None, former, rules, autojunk=False).get_opcodes():
-        if same in ("equal", "replace"):
-            for number, place in zip(range(at, end), places[low:high], strict=False):
-                found[number] = place
-    return _filled(found)
+    numbers: list[int | None] = [None] * len(rules)
+    for tag, old_start, old_end, new_start, new_end in SequenceMatcher(
+        None, former, rules, autojunk=False
+    ).get_opcodes():
+        if tag in ("equal", "replace"):
+            for index, place in zip(range(new_start, new_end), places[old_start:old_end], strict=False):
+                numbers[index] = place
+    return _filled(numbers)
 
 
 def _filled(places: Sequence[int | None]) -> tuple[int, ...]:
-    """Ascending numbers: those given, where they leave room for the others, which are spread in between."""
-    staying = [(at, places[at] or 0) for at in reversed([*_staying(places)])]
+    """Return ascending sequence numbers, with a new number for each None in `places`.
+
+    An existing number is kept if it leaves enough room for the rules around it.
+    """
+    retained = [(index, places[index] or 0) for index in reversed([*_staying(places)])]
     filled: list[int] = []
-    for (before, low), (after, high) in pairwise([(-1, 0), *staying, (len(places), MAX_RULES + 1)]):
+    for (before, low), (after, high) in pairwise([(-1, 0), *retained, (len(places), MAX_RULES + 1)]):
         between = after - before
         step = min((high - low) // between, STEP)
         filled += [low + step * number for number in range(1, between)]
@@ -55,23 +60,25 @@ def _filled(places: Sequence[int | None]) -> tuple[int, ...]:
 
 
 def _staying(places: Sequence[int | None]) -> Iterator[int]:
-    """The indices, last first, of the most numbers that can stay.
+    """Yield the indexes of the largest set of rules that can keep their numbers, in reverse order.
 
-    Two leave room for what is between them where the later one's number, less its index, is no lower: the
-    answer is a longest non-decreasing subsequence of these differences (Fredman 1975).
+    Define the offset of a rule as its sequence number minus its index. Two rules leave enough numbers for the
+    rules between them if the offset does not decrease. The result is therefore a longest non-decreasing
+    subsequence of the offsets (Fredman 1975).
     """
-    room = range(1, MAX_RULES - len(places) + 2)
-    lowest: list[int] = []  # last element of a subsequence of each length
-    last: list[int] = []  # its index
-    before: dict[int, int] = {}
-    for at, place in enumerate(places):
-        if place is None or place - at not in room:
+    valid_offsets = range(1, MAX_RULES - len(places) + 2)
+    # `lowest[n]` is the lowest value that ends a non-decreasing subsequence of length n + 1.
+    lowest: list[int] = []
+    last: list[int] = []  # `last[n]` is the index of the rule that ends the best subsequence of length n + 1.
+    predecessors: dict[int, int] = {}
+    for index, place in enumerate(places):
+        if place is None or place - index not in valid_offsets:
             continue
-        length = bisect_right(lowest, place - at)
+        length = bisect_right(lowest, place - index)
         if length:
-            before[at] = last[length - 1]
-        lowest[length : length + 1], last[length : length + 1] = [place - at], [at]
-    at = last[-1] if last else -1
-    while at >= 0:
-        yield at
-        at = before.get(at, -1)
+            predecessors[index] = last[length - 1]
+        lowest[length : length + 1], last[length : length + 1] = [place - index], [index]
+    index = last[-1] if last else -1
+    while index >= 0:
+        yield index
+        index = predecessors.get(index, -1)

@@ -1,8 +1,9 @@
-"""Conditional replication: a host's daemon receives only rows of topologies that the host has a part in.
+"""Limit a daemon's database replica to the topologies that use the daemon's host.
 
-ovsdb-server evaluates the conditions of each client (`monitor_cond_change`, ovsdb-server(7)). A topology
-lists its hosts in `on`, and each row below it has the topology's name in `scope`. Rows of older versions have
-neither, and are sent to all until they are written again.
+ovsdb-server filters the rows with the conditions of each client (`monitor_cond_change` in ovsdb-server(7)). A
+Topology row lists its hosts in the column `on`, and its child rows carry the topology's name in the column
+`scope`. Older versions leave both columns empty, so all hosts receive such rows until the rows are written
+again.
 """
 
 from __future__ import annotations
@@ -29,25 +30,25 @@ from vswitchctl.intent.tables import (
 )
 
 Condition = list[Any]
-"""Clauses as in RFC 7047 section 5.1, of which one has to hold."""
+"""A list of OVSDB clauses (RFC 7047 section 5.1). A row is replicated if it matches any clause."""
 
 NO_ROWS: Condition = [False]
 
 
 class Scope:
-    """The conditions of one replica, which follow the topologies that its host has a part in."""
+    """Updates the monitor conditions of a replica when topologies start or stop using its host."""
 
     def __init__(self, replica: Any, host: str) -> None:
-        """replica: an ovs.db.idl.Idl that has not connected yet."""
+        """Set the initial monitor conditions on `replica`, an `ovs.db.idl.Idl` that has not connected yet."""
         self._replica = replica
         self._host = host
         self._topologies = frozenset[str]()
         self._ask()
 
     def follow(self) -> bool:
-        """Request the rows of new topologies; returns whether any requested rows are still to come.
+        """Request the rows of new topologies, and return whether any requested rows have yet to arrive.
 
-        A new topology is known by its own row alone, so what it holds always comes later.
+        The server first sends only the root row of a new topology, so the child rows always arrive later.
         """
         topologies = frozenset(row.name for row in self._replica.tables[TOPOLOGY.name].rows.values())
         if topologies != self._topologies:
@@ -62,20 +63,23 @@ class Scope:
 
 
 def conditions(host: str, topologies: Collection[str]) -> Mapping[str, Condition]:
-    """Table -> its condition, for tables that are not replicated whole. topologies: those of this host."""
+    """Return the monitor condition for each table that is only partly replicated.
+
+    `topologies` contains the names of the topologies that use `host`.
+    """
     names = sorted(topologies)
-    own: Condition = [["host", "==", host]]
+    own_reports: Condition = [["host", "==", host]]
     scoped: Condition = [["scope", "==", name] for name in ("", *names)]
-    said: Condition = [*own, *(["topology", "==", name] for name in names)]
+    relevant_reports: Condition = [*own_reports, *(["topology", "==", name] for name in names)]
     return {
         TOPOLOGY.name: [["on", "includes", host], ["on", "==", ["set", []]]],
-        APPLIED: own,
-        MIGRATION: own,
-        DEPARTURE: own,
-        FAILED_TUNNEL: said,
-        MOVE: said,
-        ARRIVAL: said,
-        MEMBER: said,
+        APPLIED: own_reports,
+        MIGRATION: own_reports,
+        DEPARTURE: own_reports,
+        FAILED_TUNNEL: relevant_reports,
+        MOVE: relevant_reports,
+        ARRIVAL: relevant_reports,
+        MEMBER: relevant_reports,
         **dict.fromkeys(SCOPED, scoped),
         **dict.fromkeys((CLAIM.name, HISTORY, GENERATION, ROLES, PERMISSIONS), NO_ROWS),
     }
@@ -88,4 +92,4 @@ def _with_all_below(table: Table) -> Iterator[Table]:
 
 
 SCOPED = frozenset(table.name for table in _with_all_below(TOPOLOGY) if table not in UNSCOPED)
-"""Tables with the column `scope`."""
+"""This set contains the names of the tables that have the column `scope`."""

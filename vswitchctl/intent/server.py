@@ -1,9 +1,11 @@
-"""Path and name of the intent database's schema, for code that starts an ovsdb-server.
+"""Provide the name and the schema file of the intent database, which are needed to start ovsdb-server.
 
-The schema's version follows ovsdb(7): MAJOR changes where a table or column is removed or changes its
-meaning, MINOR where one is added (an older daemon goes on working beside it), PATCH where only a constraint
-changes. A file of an older version is converted with `ovsdb-tool convert` (one machine) or `ovsdb-client
-convert` (a running server, clustered or not).
+The schema's version follows ovsdb(7). MAJOR increases if a table or column is removed or changes its meaning.
+MINOR increases if a table or column is added, and older daemons then keep working. PATCH increases if only a
+constraint changes.
+
+`ovsdb-tool convert` upgrades a standalone database file. `ovsdb-client convert` upgrades the database of a
+running server, which may be clustered.
 """
 
 from __future__ import annotations
@@ -12,9 +14,9 @@ from importlib.resources import files
 from pathlib import Path
 
 DATABASE = "vswitchctl"
-"""The database's name, as the schema gives it and as RFC 7047's methods want it."""
+"""The name of the database in the schema and in OVSDB requests (RFC 7047)."""
 
 
 def schema_path() -> Path:
-    """The file `vswitchctl.ovsschema` of the installed package."""
+    """Return the path of the file `vswitchctl.ovsschema` in the installed package."""
     return Path(str(files("vswitchctl.intent") / "vswitchctl.ovsschema"))

@@ -1,7 +1,7 @@
-"""Commands by which a host reports its status: topologies applied there, failed tunnels, VMs handed over.
+"""Database commands with which a host reports its applied topologies, failed tunnels and migrations.
 
-Rows are inserted and deleted, never changed: ovsdb-server allows no more to a host without a member of the
-database (`drivers/processes/database_access.py: HOST_MAY_WRITE`).
+The commands insert and delete rows but never update them. ovsdb-server does not allow updates from a host
+that is not a member of the database cluster. See `drivers/processes/database_access.py`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from vswitchctl.topology.nearest import one_of
 
 
 class ReportCommand(IntentCommand):
-    """Report the status of a topology on this host; nothing for a topology that is gone."""
+    """Reports the status of a topology on this host, unless the topology no longer exists."""
 
     def __init__(self, replica: Replica, host: str, topology: str, columns: Mapping[str, Value]) -> None:
         self._replica = replica
@@ -34,14 +34,15 @@ class ReportCommand(IntentCommand):
         row = self._replica.applied(self._host).get(self._topology)
         if row is not None:
             row.delete()
-        said = {"host": self._host, "topology": self._topology, **self._columns}
-        assign(txn.insert(txn.idl.tables[APPLIED]), said)
+        columns = {"host": self._host, "topology": self._topology, **self._columns}
+        assign(txn.insert(txn.idl.tables[APPLIED]), columns)
 
 
 class RemovedCommand(IntentCommand):
-    """Delete this host's reports on topologies that it has no part of any more.
+    """Deletes this host's status reports for the topologies that were removed from this host.
 
-    Other hosts wait for that (`commands.py: _awaited`). A failed removal is reported instead.
+    Other hosts wait for the deletion (see `await_removal`). If a removal has failed, the command reports the
+    failure instead.
     """
 
     def __init__(
@@ -51,7 +52,10 @@ class RemovedCommand(IntentCommand):
         there: Collection[str],
         failed: Mapping[str, str],
     ) -> None:
-        """there: topologies with a part on this host. failed: others -> why something is left."""
+        """Prepare to delete the status reports of all topologies that are not named in `there`.
+
+        `failed` maps each topology that this host could not remove completely to the reason.
+        """
         self._replica = replica
         self._host = host
         self._there = there
@@ -59,30 +63,30 @@ class RemovedCommand(IntentCommand):
 
     @property
     def done(self) -> bool:
-        """Whether there is nothing to write. The connection's lock must be held."""
+        """Return whether the reports are up to date. The caller must hold the connection's lock."""
         return not list(self._outdated())
 
     def run_idl(self, txn: Any) -> None:
-        for row, said in list(self._outdated()):
+        for row, replacement in list(self._outdated()):
             row.delete()
-            if said:
-                assign(txn.insert(txn.idl.tables[APPLIED]), said)
+            if replacement:
+                assign(txn.insert(txn.idl.tables[APPLIED]), replacement)
 
     def _outdated(self) -> Iterator[tuple[Any, Mapping[str, Value]]]:
-        """Outdated rows, each with its replacement, if any."""
+        """Yield each outdated status row with its new column values, or with {} to delete the row."""
         for name, row in self._replica.applied(self._host).items():
             if name in self._there:
                 continue
-            said: dict[str, Value] = {}
+            replacement: dict[str, Value] = {}
             if name in self._failed:
-                said = {"host": self._host, "topology": name, "generation": row.generation}
-                said |= {"status": Status.FAILED.value, "reason": self._failed[name]}
-            if not said or not _says(row, said):
-                yield row, said
+                replacement = {"host": self._host, "topology": name, "generation": row.generation}
+                replacement |= {"status": Status.FAILED.value, "reason": self._failed[name]}
+            if not replacement or not _says(row, replacement):
+                yield row, replacement
 
 
 class RegisterCommand(IntentCommand):
-    """Write this host's own row: the version of its daemon, and its address for other hosts."""
+    """Registers this host with the version of its daemon and the address at which other hosts reach it."""
 
     def __init__(self, replica: Replica, host: str, address: str) -> None:
         self._replica = replica
@@ -90,7 +94,7 @@ class RegisterCommand(IntentCommand):
 
     @property
     def done(self) -> bool:
-        """Whether the row is up to date. The connection's lock must be held."""
+        """Return whether the registration is up to date. The caller must hold the connection's lock."""
         return any(_says(row, self._columns) for row in self._replica.hosts())
 
     def run_idl(self, txn: Any) -> None:
@@ -101,7 +105,10 @@ class RegisterCommand(IntentCommand):
 
 
 class ForgetHostCommand(IntentCommand):
-    """Delete all reports of a host. Raises NotFound, Conflict where a topology has a part there."""
+    """Deletes the registration and all reports of a host.
+
+    Raises NotFound if the host is unknown, and Conflict if a topology still uses the host.
+    """
 
     def __init__(self, replica: Replica, host: str) -> None:
         self._replica = replica
@@ -109,14 +116,14 @@ class ForgetHostCommand(IntentCommand):
         self._tried = False
 
     def run_idl(self, txn: Any) -> None:
-        known = {row.name for row in self._replica.hosts()}
-        if self._host not in known and not self._tried:
-            raise NotFound(f"unknown host '{self._host}'", one_of(self._host, known, "the hosts are"))
+        registered = {row.name for row in self._replica.hosts()}
+        if self._host not in registered and not self._tried:
+            raise NotFound(f"unknown host '{self._host}'", one_of(self._host, registered, "the hosts are"))
         self._tried = True
-        there = [name for name, stored in self._replica.intent().items() if self._host in stored.hosts]
-        if there:
+        topologies = [name for name, stored in self._replica.intent().items() if self._host in stored.hosts]
+        if topologies:
             raise Conflict(
-                f"host '{self._host}' is still used by these topologies: {', '.join(there)}",
+                f"host '{self._host}' is still used by these topologies: {', '.join(topologies)}",
                 "remove the host from each topology and apply the change, or destroy the topologies",
             )
         for table, column in SAID_BY_HOSTS.items():
@@ -124,7 +131,7 @@ class ForgetHostCommand(IntentCommand):
 
 
 class OwnRowsCommand(IntentCommand):
-    """Replace a host's rows of a table. rows: without their `host`."""
+    """Replaces all rows that a host has in a table. The command adds the column `host` to the new rows."""
 
     def __init__(
         self, replica: Replica, host: str, table: str, rows: Collection[Mapping[str, str | int]]
@@ -137,20 +144,20 @@ class OwnRowsCommand(IntentCommand):
     def run_idl(self, txn: Any) -> None:
         missing = list(self._rows)
         for row in list(self._own()):
-            said = next((one for one in missing if _says(row, one)), None)
-            if said is None:
+            matching = next((desired for desired in missing if _says(row, desired)), None)
+            if matching is None:
                 row.delete()
             else:
-                missing.remove(said)
+                missing.remove(matching)
         for columns in missing:
             assign(txn.insert(txn.idl.tables[self._table]), columns)
 
     @property
     def said(self) -> bool:
-        """Whether the rows are equal already. The connection's lock must be held."""
+        """Return whether the host's rows are up to date. The caller must hold the connection's lock."""
         rows = list(self._own())
         return len(rows) == len(self._rows) and all(
-            any(_says(row, one) for row in rows) for one in self._rows
+            any(_says(row, desired) for row in rows) for desired in self._rows
         )
 
     def _own(self) -> Iterator[Any]:
@@ -164,9 +171,10 @@ def _says(row: Any, columns: Mapping[str, Value]) -> bool:
 def await_removal(
     replica: Replica, topology: str, hosts: Collection[str], generation: int
 ) -> Iterator[Operation]:
-    """Yield the operations that insert a status row for each host that must remove its part.
+    """Yield the operations that insert a status row for each host that must remove a topology.
 
-    Each host deletes its row when it has finished. A host on which no daemon has ever run gets no row.
+    Each host deletes its row when the removal is complete. A host on which no daemon has ever run gets no
+    row.
     """
     for host in sorted({row.name for row in replica.hosts()} & set(hosts)):
         where = [["topology", "==", topology], ["host", "==", host]]

@@ -1,8 +1,8 @@
-"""Mapping of the model's attributes to columns of the intent database: declarations only.
+"""Declare how the attributes of the topology model map to the columns of the intent database.
 
 A new key of the topology file needs no entry here, because `extra_keys.py` stores every key that has no
-column. If a new kind of entity needs rows of its own, add its table to `vswitchctl.ovsschema`, a `Table` to
-this file, and a `Held` to the table that holds the entity.
+column. If a new kind of entity needs its own rows, add its table to `vswitchctl.ovsschema`. Then add a
+`Table` to this file, and a `Held` entry to the parent table.
 """
 
 from __future__ import annotations
@@ -67,27 +67,29 @@ from vswitchctl.model.topology import (
 )
 
 Value = Any
-"""A column's value as the ovs library gives it: an atom, a list (a set or an optional) or a dict (a map)."""
+"""The ovs library represents a column as a scalar, a list (set or optional value) or a dict (map)."""
 
 EXTRA_KEYS: Final = "extra_keys"
-"""The JSON column of every table that has a model. See `extra_keys.py`."""
+"""This JSON column stores the model attributes that have no column of their own. See `extra_keys.py`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Table:
-    """A kind of entity.
+    """Describes how one kind of entity is stored in a database table.
 
-    model: its class; None where the model has no object for it.
-    columns: attributes of the model; their columns have the same name, except those in `renamed`.
-    stored: columns that only the database has; of these `name`, `position` (among siblings) and `source`
-      ('file:line') are filled wherever they are declared.
-    identity: the column that tells siblings apart; '' where only their order does.
-    order: the column that they are sorted by.
-    entity: the entity's path, made of {name}, {parent} and {number}: its place among its siblings, from 1.
-    named_by: gives the name where the model keeps none.
-    constant: attributes that the table itself implies.
-    bare: the column, or held attribute, with the value that the model has in place of an object.
-    in_parent: attributes that are stored in the row which holds this row.
+    - `model` is the entity's model class, or None if the entity is a plain value.
+    - `columns` maps model attributes to codecs. A column is named after its attribute unless `renamed` gives
+      another name.
+    - `stored` lists the columns that have no model attribute. The encoder fills `name`, `position` (among
+      siblings) and `source` ('file:line') if they are listed.
+    - `identity` is the column that distinguishes sibling rows, or '' if only their order distinguishes them.
+    - `order` is the column by which sibling rows are sorted.
+    - `entity` is the template for the entity's path. The template can use {name}, {parent} and {number},
+      which counts the siblings from 1.
+    - `named_by` computes a name for an entity that has no name in the model.
+    - `constant` contains the attributes that are equal for all rows of the table.
+    - `bare` names the column or attribute that contains the value of an entity without a model class.
+    - `in_parent` lists the attributes that are stored in the parent row.
     """
 
     name: str
@@ -106,12 +108,12 @@ class Table:
 
     @property
     def every_column(self) -> tuple[str, ...]:
-        """The columns of a row, without those that hold parts."""
+        """Return the names of all columns except the columns that refer to child rows."""
         return (*self.modelled, *self.stored)
 
     @property
     def modelled(self) -> tuple[str, ...]:
-        """The columns that the model's object is made of."""
+        """Return the names of the columns from which the model object is decoded."""
         columns = tuple(map(self.column, self.columns))
         return columns if self.model is None else (*columns, EXTRA_KEYS)
 
@@ -121,7 +123,10 @@ class Table:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Held:
-    """What a row holds: parts in `column`, by strong references; the model has them in `attribute`."""
+    """Describes a column that refers to child rows through strong references.
+
+    `attribute` is the model attribute that contains the corresponding child entities.
+    """
 
     attribute: str
     form: Literal["named", "ordered", "single"]
@@ -164,7 +169,8 @@ PORT_GROUP = Table(
         **_ABOUT,
     },
     entity="networks/{parent}/{name}",
-    in_parent=("dhcp",),  # See port_group_dhcp.py.
+    # The DHCP settings of a port group are stored in the network's row. See `port_group_dhcp.py`.
+    in_parent=("dhcp",),
     holds=(Held("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
 )
 NETWORK = Table(
@@ -361,7 +367,7 @@ ACL_RULE = Table(
     stored=("position", "source", "place"),
     identity="",
     entity="acls/{parent}/{number}",
-    # Keywords of Python cannot be columns in ovs' library.
+    # The ovs library does not support Python keywords such as `from` as column names.
     renamed={"from": "peer_from", "to": "peer_to", "log": "log_rate"},
 )
 ACL = Table(
@@ -421,7 +427,10 @@ CLAIM = Table(
     "Claim", None, {}, stored=("host", "device", "topology", "entity"), identity="device", order="host"
 )
 CLAIMS = "claims"
-"""The column of Topology that holds Claim rows: derived from the model, so no `Held` names it."""
+"""This column of table Topology refers to the Claim rows, which reserve resources such as devices.
+
+Claims are computed and are not a model attribute, so `TOPOLOGY.holds` does not list the column.
+"""
 
 TOPOLOGY = Table(
     "Topology",
@@ -450,32 +459,38 @@ TOPOLOGY = Table(
     ),
 )
 UNSCOPED = frozenset((TOPOLOGY, CLAIM))
-"""A topology's own row, and rows that only writers read. All its other rows have a `scope`."""
+"""The tables Topology and Claim lack the column `scope`, which filters the replication of other rows.
+
+A Topology row lists its hosts itself, and only clients that write topologies read Claim rows.
+"""
 
 HOST = "Host"
 APPLIED = "Applied"
 FAILED_TUNNEL, MOVE, ARRIVAL = "Failed_Tunnel", "Move", "Arrival"
-"""Status rows of hosts that affect forwarding; see `own_rows.py`."""
+"""Hosts report failed tunnels and migrating VMs in these tables. See `own_rows.py`."""
 MEMBER = "Member"
-"""NICs that joined a network by its name in libvirt; see `member_rows.py`."""
+"""Table Member lists the NICs that joined a network through libvirt. See `member_rows.py`."""
 MIGRATION, DEPARTURE = "Migration", "Departure"
-"""Records that a host keeps of VMs that migrated to it, and from it."""
+"""Each host records incoming migrations in table Migration and outgoing migrations in table Departure."""
 SAID_BY_HOSTS: Final = {
     HOST: "name",
     **dict.fromkeys((APPLIED, FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER, MIGRATION, DEPARTURE), "host"),
 }
-"""Tables with rows that each host writes about itself, and the column with the host's name."""
+"""Maps each table in which hosts report their own state to the column that contains the host's name."""
 TOKENS = "Token"
 ROLES = "RBAC_Role"
 PERMISSIONS = "RBAC_Permission"
 STATUS_TABLES = frozenset((HOST, APPLIED, TOKENS, ROLES, PERMISSIONS))
 STATUS_COLUMNS = frozenset(("applied",))
-"""Tables, and columns of Topology, with status or access rights: no part of the intent. The column is of
-daemons before schema 1.10; later ones report in rows of their own."""
+"""Changes to status and access rights are not changes to a topology.
+
+Daemons before schema 1.10 report their status in the column `applied` of table Topology. Later daemons use
+separate rows.
+"""
 
 HISTORY = "History"
 GENERATION = "Generation"
 CONFIRMATION = "Confirmation"
-"""Generations that are rolled back unless they are confirmed; see `confirmations.py`."""
+"""Table Confirmation lists the generations that are rolled back unless the user confirms them."""
 ASIDE = STATUS_TABLES | {HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL}
-"""Tables with rows that do not affect the current intent."""
+"""A change to a table in this set does not affect the current topologies."""

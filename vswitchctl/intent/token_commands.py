@@ -1,4 +1,4 @@
-"""Commands on API tokens in the intent database, which stores only the hash of a secret."""
+"""Add and remove API tokens in the intent database, which stores only the hash of each secret."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.model.views.tokens import StoredToken
 
 
 class AddTokenCommand(IntentCommand):
-    """Store a token. Raises Conflict where the name is taken."""
+    """Stores an API token. Raises Conflict if another token has the same name."""
 
     def __init__(self, token: StoredToken) -> None:
         self._token = token
@@ -21,7 +21,7 @@ class AddTokenCommand(IntentCommand):
         token, table = self._token, txn.idl.tables[TOKENS]
         for row in table.rows.values():
             if row.id == token.id:
-                return  # an earlier run succeeded, and its reply was lost
+                return  # An earlier attempt stored the token, but the server's reply was lost.
             if row.name == token.name:
                 raise Conflict(
                     f"a token named '{token.name}' already exists",
@@ -43,18 +43,18 @@ class AddTokenCommand(IntentCommand):
 
 
 class RemoveTokenCommand(IntentCommand):
-    """Delete a token by its id. Raises NotFound."""
+    """Deletes an API token by its ID. Raises NotFound if the token does not exist."""
 
     def __init__(self, token_id: str) -> None:
         self._id = token_id
         self._tried = False
 
     def run_idl(self, txn: Any) -> None:
-        found = [row for row in txn.idl.tables[TOKENS].rows.values() if row.id == self._id]
-        if not found and not self._tried:
+        rows = [row for row in txn.idl.tables[TOKENS].rows.values() if row.id == self._id]
+        if not rows and not self._tried:
             raise NotFound(
                 f"token '{self._id}' does not exist", "to list the tokens, run: vswitchctl token list"
             )
         self._tried = True
-        for row in found:
+        for row in rows:
             row.delete()

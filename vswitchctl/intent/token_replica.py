@@ -1,4 +1,4 @@
-"""API tokens in the replica, as of the last change, for readers that must not wait for a lock."""
+"""Cache the API tokens from the database replica, so that readers do not have to wait for a lock."""
 
 from __future__ import annotations
 
@@ -13,25 +13,32 @@ LOG = logging.getLogger(__name__)
 
 
 class TokenReplica:
-    """`tokens` is replaced as a whole, so any thread may read it. `look` is for the connection's alone."""
+    """A snapshot of the API tokens in the database.
+
+    Any thread may read `tokens`, because the mapping is replaced atomically. Only the connection's thread may
+    call `look`.
+    """
 
     def __init__(self) -> None:
         self.tokens: Tokens = MappingProxyType({})
         self._seen: frozenset[Any] = frozenset()
 
     def look(self, rows: Mapping[Any, Any], touched: bool) -> bool:
-        """Read the rows again where any changed, and return whether so. The lock must be held."""
-        seen = frozenset(rows)
-        if not touched and seen == self._seen:
+        """Reload the tokens if their rows have changed, and return whether the tokens were reloaded.
+
+        The caller must hold the connection's lock.
+        """
+        row_ids = frozenset(rows)
+        if not touched and row_ids == self._seen:
             return False
-        self._seen = seen
-        read = (stored_token(row) for row in rows.values())
-        self.tokens = MappingProxyType({token.id: token for token in read if token is not None})
+        self._seen = row_ids
+        tokens = (stored_token(row) for row in rows.values())
+        self.tokens = MappingProxyType({token.id: token for token in tokens if token is not None})
         return True
 
 
 def stored_token(row: Any) -> StoredToken | None:
-    """The token of a row; None for one with a role of a later version: it gives no access here."""
+    """Decode a token from its row. Return None for an unknown role, so that the token grants no access."""
     try:
         role = Role(row.role)
     except ValueError:

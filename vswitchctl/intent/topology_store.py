@@ -18,21 +18,25 @@ from vswitchctl.model.topology import Topology
 
 
 class TopologyStore(IntentClient):
-    """The part of `IntentDatabase` that holds what users have declared. Thread-safe."""
+    """The thread-safe base class of `IntentDatabase` that reads and writes topologies."""
 
     def read(self) -> Intent:
-        """Every topology, as of one moment; the same object until something changes.
+        """Return a consistent snapshot of all topologies.
 
-        Raises Unreachable where the database was never read, InvalidTopology where its rows are invalid.
+        The result is the same object until something changes. Raises Unreachable if the database was never
+        loaded, and InvalidTopology if its rows are invalid.
         """
-        known = self._replica.known()
-        if known is not None and self._connection.is_running:
-            return known
+        cached = self._replica.known()
+        if cached is not None and self._connection.is_running:
+            return cached
         with self._reading():
             return self._replica.intent()
 
     def documents(self) -> Mapping[str, Topology]:
-        """Topologies with their members, wherever VMs have migrated since. Raises Unreachable."""
+        """Return all topologies, including the VMs that joined through libvirt, but ignoring migrations.
+
+        Raises Unreachable.
+        """
         with self._reading():
             return {name: stored.topology for name, stored in self._replica.documents().items()}
 
@@ -56,17 +60,21 @@ class TopologyStore(IntentClient):
         unconfirmed: bool = False,
         exact: bool = False,
     ) -> Stored:
-        """Store a topology in one transaction; former parts that it lacks are deleted.
+        """Store a topology in one transaction, and delete the stored entities that it no longer contains.
 
-        The generation rises by one where the topology differs from the stored one. Sources ('networks/red' ->
-        'file:line') and the order of names are stored without that. expected_generation: 0 for 'not stored'.
-        rolled_back_to: for its history, the generation that the document comes from.
-        confirm: seconds until the new generation is to be rolled back, unless `confirm` is called.
-        exact: remove nodes that were added one by one, too, where the topology lacks them.
-        unconfirmed: for that roll-back: raises NotFound where the stored generation was confirmed.
-        Raises Outdated where another generation is stored, Conflict where a device belongs to another
-        topology, or the stored generation awaits its confirmation, InvalidTopology
-        where a text cannot be stored, Unreachable, ApplyError.
+        The generation increases by 1 if the topology differs from the stored topology. Changes to `sources`
+        or to the order of names are stored without a new generation.
+
+        - `sources` maps entity paths such as 'networks/red' to 'file:line'.
+        - `expected_generation` is the generation that must be stored now, or 0 if the topology must be new.
+        - `rolled_back_to` is the generation that a rollback restores. The history records this number.
+        - `confirm` is the number of seconds after which the change is rolled back unless it is confirmed.
+        - `exact` also removes individually added nodes that `topology` does not contain.
+        - `unconfirmed` marks an automatic rollback, which raises NotFound if the change has been confirmed.
+
+        Raises Outdated if the stored generation is not the expected generation. Raises Conflict if another
+        topology uses a device, or if the stored generation awaits confirmation. Raises InvalidTopology if a
+        string cannot be stored. Also raises Unreachable and ApplyError.
         """
         command = WriteCommand(
             self._replica,
@@ -92,10 +100,10 @@ class TopologyStore(IntentClient):
         return stored
 
     def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
-        """Delete a topology and everything it holds except its history.
+        """Delete a topology and all of its entities, but keep its history.
 
-        unconfirmed: as of `write`. Raises NotFound, Outdated where another generation is stored, Unreachable,
-        ApplyError.
+        `unconfirmed` marks the automatic rollback of an unconfirmed change. Raises Outdated if the stored
+        generation is not `expected_generation`. Also raises NotFound, Unreachable and ApplyError.
         """
         with self._reading():
             part = self._replica.part(name)
@@ -106,31 +114,34 @@ class TopologyStore(IntentClient):
         self._connection.execute(command)
 
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
-        """Generations that await their confirmation, on any host. Raises Unreachable."""
+        """Return the generations of all topologies that await confirmation. Raises Unreachable."""
         with self._reading():
             return tuple(unconfirmed(self._replica.tables))
 
     def confirm(self, topology: str) -> Unconfirmed:
-        """Keep the stored generation. Raises NotFound where it awaits no confirmation, Unreachable."""
+        """Confirm the current generation of a topology, so that the generation is not rolled back.
+
+        Raises NotFound if no confirmation is pending. Also raises Unreachable.
+        """
         command = ConfirmCommand(self._replica, topology)
         waiting: Unconfirmed = self._connection.execute(command)
         return waiting
 
     def history(self, name: str) -> tuple[Generation, ...]:
-        """The kept generations of a topology, ascending; also of a destroyed one. Raises NotFound."""
+        """Return the history of an existing or destroyed topology, oldest first. Raises NotFound."""
         with self._reading():
             return self._history(name)
 
     def histories(self) -> Mapping[str, tuple[Generation, ...]]:
-        """The kept generations of every topology, as of `history`; also of destroyed ones."""
+        """Return the histories of all existing and destroyed topologies, by topology name."""
         with self._reading():
             intent, past = self._replica.intent(), all_past(self._replica.tables)
-            found = {name: _generations(intent.get(name), past.get(name)) for name in {**intent, **past}}
-        return {name: generations for name, generations in found.items() if generations}
+            histories = {name: _generations(intent.get(name), past.get(name)) for name in {**intent, **past}}
+        return {name: generations for name, generations in histories.items() if generations}
 
     def _history(self, name: str) -> tuple[Generation, ...]:
-        found = _generations(self._replica.intent().get(name), self._replica.past(name))
-        if not found:
+        generations = _generations(self._replica.intent().get(name), self._replica.past(name))
+        if not generations:
             raise NotFound(
                 f"topology '{name}' has no history",
                 (
@@ -138,16 +149,16 @@ class TopologyStore(IntentClient):
                     f"topologies and of the last {DESTROYED_KEPT} destroyed topologies"
                 ),
             )
-        return found
+        return generations
 
     def document(self, name: str, generation: int) -> tuple[Topology, Mapping[str, str]]:
-        """Topology and sources as they were in a generation of the history.
+        """Return a topology and its source locations as they were in the given generation.
 
-        Raises NotFound where it is not kept, or is a destroy; InvalidTopology where this version rejects the
-        old document.
+        Raises NotFound if the history lacks the generation, or if that generation destroyed the topology.
+        Raises InvalidTopology if this version of vswitchctl rejects the old document.
         """
         with self._reading():
-            numbers = [one.number for one in self._history(name)]
+            numbers = [entry.number for entry in self._history(name)]
             stored, past = self._replica.stored(name), self._replica.past(name)
             if stored is not None and stored.generation == generation:
                 return stored.topology, stored.sources
@@ -170,18 +181,18 @@ class TopologyStore(IntentClient):
         try:
             return document_of(form)
         except ValidationError as error:
-            found = error.errors()[0]
-            where = ".".join(map(str, found["loc"]))
+            details = error.errors()[0]
+            key_path = ".".join(map(str, details["loc"]))
             raise InvalidTopology(
                 (
                     f"generation {generation} of topology '{name}' is no longer valid, because the key "
-                    f"{where} has an error: {found['msg']}",
+                    f"{key_path} has an error: {details['msg']}",
                 )
             ) from error
 
 
 def _generations(stored: Stored | None, past: Past | None) -> tuple[Generation, ...]:
-    """The kept generations of a topology; () where there are none."""
+    """Return the generations in a topology's history, or () if the topology is unknown."""
     if past is not None and past.fits(stored.generation if stored is not None else 0):
         return past.views()
     return () if stored is None else (Generation(stored.generation, None, "apply", UNKNOWN, ""),)

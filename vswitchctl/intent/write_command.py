@@ -1,4 +1,4 @@
-"""The one transaction that writes a topology, whether a whole document or a single entity changes."""
+"""The database transaction that writes a whole topology or changes single entities of a topology."""
 
 from __future__ import annotations
 
@@ -61,26 +61,29 @@ class DocumentWrite:
     topology: Topology
     sources: Mapping[str, str]
     exact: bool = False
-    """Also remove the standalone nodes that the document lacks."""
+    """If true, the write also removes individually added nodes that the document does not contain."""
 
 
 @dataclass(frozen=True)
 class EntityWrite:
     """A request to change some entities of an existing topology.
 
-    Both functions receive the topology as it is stored, and are called again after a concurrent write.
+    `make_change` and `check` receive the stored topology, and are called again after a concurrent write.
     """
 
     topology: str
     make_change: Callable[[Stored], ChangeSet]
     check: Callable[[Stored, ChangeSet], None] = lambda *_: None
-    """Raise an error to refuse a change that would create a new generation."""
+    """This callback can raise an error to refuse a change that would create a new generation."""
     reads_members: bool = True
-    """Whether the functions need `Stored.members`. If so, a change of the members repeats the write."""
+    """If true, the callbacks also receive the NICs that joined through libvirt (`Stored.members`).
+
+    The write is then retried if these NICs change concurrently.
+    """
 
 
 class _Change(NamedTuple):
-    """A change set, and the topology and sources that result from the change set."""
+    """A change set, together with the resulting topology and its source locations."""
 
     change_set: ChangeSet
     topology: Topology
@@ -131,7 +134,8 @@ class WriteCommand(IntentCommand):
             before = self._existing(request, before)
             change = _entity_change(request, before)
         is_new = before is None or before.topology != change.topology
-        # If a repeated run finds its change stored, only the reply to the first run was lost.
+        # If a retry finds its change already stored, the first attempt succeeded and only its reply was lost.
+        # The preconditions are not checked again in that case.
         if is_new or not self._tried:
             self._check_preconditions(change.change_set, before, old_generation, waiting)
         self._tried = True
@@ -158,15 +162,20 @@ class WriteCommand(IntentCommand):
             txn.add_op(operation)
         if old_rows is None:
             self._replica.expect(rows)
-        # Rows that another release wrote may lack columns. Only a document has compared all of the rows.
+        # Rows from another release may lack columns. A write that changes nothing proves that the rows are
+        # complete only if it compared the whole topology.
         self.row = (old_rows or rows).row if rows_differ or self.is_document else None
 
     def _document_change(self, request: DocumentWrite, before: Stored | None) -> _Change:
-        """Add the standalone nodes and the automatic addresses to a document, and find what changes."""
+        """Add individually added nodes and automatic addresses to a document, and compute its change set."""
         topology, sources = request.topology, request.sources
-        if before is not None and not request.exact and (kept := standalone_nodes(topology, before.topology)):
+        if (
+            before is not None
+            and not request.exact
+            and (standalone := standalone_nodes(topology, before.topology))
+        ):
             topology = with_standalone_nodes(topology, before.topology)
-            sources = {**sources_at(frozenset(kept), before.sources), **sources}
+            sources = {**sources_at(frozenset(standalone), before.sources), **sources}
         used_addresses = member_addresses(self._replica.tables, self._name)
         topology = with_chosen_addresses(topology, before.topology if before else None, used_addresses)
         change_set = document_change_set(
@@ -175,7 +184,10 @@ class WriteCommand(IntentCommand):
         return _Change(change_set, topology, sources)
 
     def _existing(self, request: EntityWrite, stored: Stored | None) -> Stored:
-        """Return the stored topology, with its members if the request reads them. Raises NotFound."""
+        """Return the stored topology, or raise NotFound if the topology does not exist.
+
+        If the request needs the NICs that joined through libvirt, the result includes them.
+        """
         if stored is None:
             raise unknown_topology(self._name)
         if not request.reads_members:
@@ -210,10 +222,11 @@ class WriteCommand(IntentCommand):
         )
 
     def _can_edit(self, change: _Change, old_rows: Part, before: Stored) -> bool:
-        """Return whether it is enough to build the rows of the changed entities.
+        """Return whether it is enough to rebuild only the rows of the changed entities.
 
-        A document must also fill the columns that an older release left empty. A document with another layout
-        must get the numbers that its plan has predicted for the whole topology.
+        Writing a whole document requires a full rebuild if an older release may have left columns empty. A
+        full rebuild is also required if the document changes more than ACLs and groups, so that the allocated
+        numbers match the plan.
         """
         if self.is_document and not (
             shares_layout(change.topology, before.topology) and self._replica.is_complete(old_rows)
@@ -222,7 +235,7 @@ class WriteCommand(IntentCommand):
         return can_edit_rows(change.change_set, before.topology)
 
     def _member_guards(self, before: Stored | None, after: Stored) -> Iterable[Operation]:
-        """Return operations that fail the transaction if a joining VM may have taken a chosen address."""
+        """Return operations that fail the write if a new VM may have taken one of the allocated addresses."""
         if isinstance(self._request, EntityWrite):
             is_needed = self._request.reads_members
         else:
@@ -230,7 +243,10 @@ class WriteCommand(IntentCommand):
         return unchanged_members(self._replica.tables, self._name) if is_needed else ()
 
     def _confirmation_operations(self, waiting: Unconfirmed | None, old: int, new: int) -> list[Operation]:
-        """Start, extend or end the wait for a confirmation. `old` and `new` are generations."""
+        """Return the operations that start, extend or end the wait for the user's confirmation.
+
+        `old` and `new` are the generation numbers before and after the write.
+        """
         if self._confirm is not None and (waiting is not None or new != old):
             return awaited(
                 waiting, Unconfirmed(self._name, new, old, datetime.now(UTC), self._host), self._confirm
@@ -243,13 +259,14 @@ class WriteCommand(IntentCommand):
         self, change: ChangeSet, before: Stored | None, after: Stored, past: Past | None
     ) -> list[Operation]:
         """Return the operations that record how to restore the previous generation."""
-        # The order of all nodes or links is as large as the topology. If a rollback restores a node that was
-        # removed singly, the node therefore goes last.
+        # The undo patch for a single node omits the order of nodes and links, because that list is as large
+        # as the topology. A rollback therefore restores a removed node at the end of the list.
         ordered = SECTIONS if self.is_document else {*POLICY_SECTIONS, *change.order}
         if before is None:
             old, new = Form(), outline_of(after.topology)
         else:
-            if after.sources is not before.sources:  # The rows drop the sources of unknown entities.
+            # Compare the source locations again, because locations of unknown entities are not stored.
+            if after.sources is not before.sources:
                 change = replace(change, sources=source_changes(after.sources, before.sources))
             if after.generation == before.generation:
                 return _amend_history(change, before, after, past)
@@ -284,11 +301,14 @@ def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
 
 
 def _amend_history(change: ChangeSet, before: Stored, after: Stored, past: Past | None) -> list[Operation]:
-    """Adapt the last patch to new sources or to a new order of names, which create no generation."""
+    """Return operations that update the latest undo patch after a write without a new generation.
+
+    Such a write changes only the source locations or the order of names.
+    """
     previous = before.generation - 1
     if past is None or not past.fits(before.generation) or previous not in past.rows:
         return []
-    # An equal node is in a change set if the order of its interfaces differs.
+    # A node appears in this change set only if its interfaces were reordered.
     if not change.order and "nodes" not in change.entities:
         return moved(past, undo_of_move(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)
