@@ -1,1 +1,1 @@
-"""Plan (dry run) of an apply, and what is refused before anything is touched."""
+"""Plan and check topology changes before they affect a host, store them, and track their progress."""

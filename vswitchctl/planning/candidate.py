@@ -1,4 +1,4 @@
-"""Desired state of a host with a topology that is not stored yet, for a plan."""
+"""Compile the state that this host would have if a proposed topology were applied."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an install
 def desired_with(
     loop: LoopHandle, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
 ) -> DesiredState:
-    """Return the desired state with the candidate. The caller must pause the loop.
+    """Return the desired state that this host would have with the proposed topology `candidate`.
 
-    Ports that do not exist yet have the numbers that they will request. The loop's compiler caches the parts
-    that the candidate does not change, so the cost depends on the size of the change.
+    The caller must pause the reconcile loop. Ports that do not exist yet get the port numbers that an apply
+    would request. The compiler caches unchanged parts, so the cost depends on the size of the change.
 
     Raises InternalError if the candidate does not compile, or makes another topology fail. A topology that
     already fails without the candidate does not cause this error.
     """
-    stored = {name: one for name, one in loop.read_intent().items() if one.concerns(loop.host)}
-    known = stored.get(candidate.topology.name)
-    if known is not None:
-        candidate = replace(candidate, topology=sharing(candidate.topology, known.topology))
+    stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
+    current = stored.get(candidate.topology.name)
+    if current is not None:
+        candidate = replace(candidate, topology=sharing(candidate.topology, current.topology))
     intent = {**stored, candidate.topology.name: candidate}
     name = candidate.topology.name
     desired = loop.preview.compile(intent, ovs, netlink, planned=name)
@@ -46,11 +46,11 @@ def desired_with(
         raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
     broken = desired.faults.keys() - loop.snapshot().last_pass.desired.faults.keys()
     if broken and (broken := broken - loop.preview.compile(stored, ovs, netlink, planned=name).faults.keys()):
-        other = min(broken)
+        broken_name = min(broken)
         raise InternalError(
             (
-                f"this change would break the other topology '{other}'. That topology would get this error: "
-                f"{desired.faults[other]}"
+                f"this change would break the other topology '{broken_name}'. That topology would "
+                f"get this error: {desired.faults[broken_name]}"
             ),
             _REMEDY,
         )
@@ -58,15 +58,18 @@ def desired_with(
 
 
 def _numbers(desired: DesiredState, known: Mapping[PortKey, int]) -> Iterator[tuple[PortKey, int]]:
-    """As the driver allocates them, so that what is compiled for a plan is what the apply needs."""
+    """Predict the OpenFlow port numbers that the driver will allocate for new ports.
+
+    With these numbers, a plan compiles the same flows that the apply will need.
+    """
     numbering = Numbering(known)
     return (
-        (key, numbering.give(key, one.owner)) for key, one in desired.ovs.ports.items() if key not in known
+        (key, numbering.give(key, port.owner)) for key, port in desired.ovs.ports.items() if key not in known
     )
 
 
 def own_part(desired: DesiredState, topology: str) -> DesiredState:
-    """With the flows of this topology's bridges alone, and of those that all topologies share."""
+    """Return the desired state with only the flows of one topology's bridges and of shared bridges."""
     owners = {name: spec.owner for name, spec in desired.ovs.bridges.items()}
     flows = {
         bridge: table

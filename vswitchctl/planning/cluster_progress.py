@@ -1,8 +1,8 @@
-"""Operations on topologies of several hosts: done when every host concerned has reported so.
+"""Track an apply, rollback or destroy until every affected host has reported its result.
 
-Each host reports its state of a topology in the intent database, and nothing else is known of it here: a host
-that is silent counts neither as failed nor as done. A host that is to remove its part has a row, written with
-the change itself, until it has done so.
+The only information about other hosts is their status reports in the intent database. A host that has not
+reported counts as neither failed nor done. If a host must remove the topology, the change creates a status
+row that the host deletes after the removal.
 """
 
 from __future__ import annotations
@@ -22,12 +22,16 @@ from vswitchctl.model.views.operations import HostProgress, OperationState, Oper
 from vswitchctl.planning.progress import FINISHED, KEPT, Operations
 
 Reports = Mapping[str, Report]
-"""By host, of one topology."""
+"""Maps each host name to the host's status report for one topology."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Spread:
-    """hosts: the others. left: those that have to remove their part. here: this host has one, too."""
+    """The hosts that an operation affects.
+
+    `hosts` contains the other hosts that must apply the topology. `left` contains the hosts that must remove
+    the topology. `here` is true if the operation also affects this host.
+    """
 
     hosts: frozenset[str]
     left: frozenset[str]
@@ -35,7 +39,7 @@ class _Spread:
 
 
 class Everywhere:
-    """`Operations`, joined with what other hosts report. Thread-safe."""
+    """Combines the local progress of operations with the reports of other hosts. The class is thread-safe."""
 
     def __init__(self, host: str, operations: Operations, reporting: Database) -> None:
         self._host = host
@@ -46,17 +50,17 @@ class Everywhere:
         self._spread: OrderedDict[str, _Spread] = OrderedDict()
 
     def begin(self, kind: Literal["apply", "rollback"], stored: Stored, since: int) -> OperationView:
-        """See `Operations.begin`."""
+        """Start tracking an apply or a rollback on all affected hosts. See `Operations.begin`."""
         name, here = stored.topology.name, stored.concerns(self._host)
         view = self._operations.begin(kind, name, stored.generation, since, here=here)
         reports = self._reporting.reports(name).items()
-        # A silent host that a former generation dropped is not waited for again.
+        # Do not wait again for an unresponsive host that an earlier generation removed from the topology.
         dropped = {host for host, report in reports if report.generation == stored.generation} - stored.hosts
-        left = frozenset(dropped) if stored.hosts else frozenset[str]()
-        return self._follow(view, _Spread(stored.hosts - {self._host}, left, here))
+        removed_hosts = frozenset(dropped) if stored.hosts else frozenset[str]()
+        return self._follow(view, _Spread(stored.hosts - {self._host}, removed_hosts, here))
 
     def destroy(self, stored: Stored, since: int) -> OperationView:
-        """Follow how what was stored is removed, on every host that had a part of it."""
+        """Start tracking the removal of a topology from all of its hosts."""
         view = self._operations.begin("destroy", stored.topology.name, stored.generation, since)
         return self._follow(view, _Spread(frozenset(), stored.hosts - {self._host}, here=True))
 
@@ -70,36 +74,39 @@ class Everywhere:
         return self.get(view.id)
 
     def get(self, operation_id: str) -> OperationView:
-        """As it stands now. Raises NotFound, Unreachable."""
+        """Return the current state of an operation on all hosts. Raises NotFound and Unreachable."""
         view, spread = self._operations.get(operation_id), self._spread.get(operation_id)
         return view if spread is None else _joined(view, spread, self._reporting.reports(view.topology))
 
     def is_here_alone(self, operation_id: str) -> bool:
-        """Whether no other host is concerned: then `get` does not block, and `at_end` tells the end."""
+        """Return whether an operation affects only this host.
+
+        For such an operation, `get` does not block, and `at_end` signals the end of the whole operation.
+        """
         return operation_id not in self._spread
 
     def at_end(self, operation_id: str, call: Callable[[], None]) -> AbstractContextManager[None]:
-        """See `Operations.at_end`: of this host's part."""
+        """Register a callback for the end of an operation on this host. See `Operations.at_end`."""
         return self._operations.at_end(operation_id, call)
 
     def wait(self, operation_id: str, seen: OperationView | None, timeout: float) -> OperationView:
-        """See `Operations.wait`."""
+        """Wait at most `timeout` seconds for an operation to progress on any host, and return its state."""
         spread = self._spread.get(operation_id)
         if spread is None:
             return self._operations.wait(operation_id, seen, timeout)
         deadline = time.monotonic() + timeout
         while True:
-            own = self._operations.get(operation_id)
-            reports = self._reporting.reports(own.topology)
-            view, left = _joined(own, spread, reports), deadline - time.monotonic()
-            if seen is None or left <= 0 or view.state in FINISHED:
+            local_view = self._operations.get(operation_id)
+            reports = self._reporting.reports(local_view.topology)
+            view, remaining = _joined(local_view, spread, reports), deadline - time.monotonic()
+            if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
             if view.model_copy(update={"seconds": seen.seconds}) != seen:
                 return view
-            if spread.here and own.state not in FINISHED:
-                self._operations.wait(operation_id, own, left)
+            if spread.here and local_view.state not in FINISHED:
+                self._operations.wait(operation_id, local_view, remaining)
             else:
-                self._reporting.wait_reports(own.topology, reports, left)
+                self._reporting.wait_reports(local_view.topology, reports, remaining)
 
 
 def _joined(own: OperationView, spread: _Spread, reports: Reports) -> OperationView:
@@ -107,18 +114,22 @@ def _joined(own: OperationView, spread: _Spread, reports: Reports) -> OperationV
         (_removal if host in spread.left else _progress)(host, reports.get(host), own.generation)
         for host in sorted(spread.hosts | spread.left)
     )
-    states = {one.state for one in others} | ({own.state} if spread.here else set())
+    states = {progress.state for progress in others} | ({own.state} if spread.here else set())
     errors = own.errors if spread.here else ()
-    errors += tuple(f"{one.host}: {one.reason}" for one in others if one.state is OperationState.FAILED)
+    errors += tuple(
+        f"{progress.host}: {progress.reason}"
+        for progress in others
+        if progress.state is OperationState.FAILED
+    )
     state = next((state for state in _FIRST if state in states), OperationState.DONE)
     step = own.step if spread.here and own.state not in FINISHED else state.value
     if state is OperationState.RUNNING and step == state.value:
-        step = "waiting for " + ", ".join(one.host for one in others if one.state is state)
+        step = "waiting for " + ", ".join(progress.host for progress in others if progress.state is state)
     return own.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
 
 
 _FIRST = OperationState.RUNNING, OperationState.FAILED
-"""As long as one host is under way, all of it is."""
+"""An operation is running while it runs on any host. After that, it has failed if any host has failed."""
 
 
 def _progress(host: str, report: Report | None, generation: int) -> HostProgress:
@@ -131,7 +142,10 @@ def _progress(host: str, report: Report | None, generation: int) -> HostProgress
 
 
 def _removal(host: str, report: Report | None, generation: int) -> HostProgress:
-    """Of a host that was to remove its part: its report goes with that, or is of what was applied since."""
+    """Return the progress of a host that must remove a topology.
+
+    The removal is done if the host has deleted its status report or has reported a later generation.
+    """
     if report is None or report.generation > generation:
         return HostProgress(host=host, state=OperationState.DONE)
     if report.generation == generation and report.status == "failed":

@@ -53,7 +53,10 @@ def node_change(
 
 
 def planned_document(stored: Stored, name: str, document: NodeDocument | None) -> TopologyDocument:
-    """The whole topology with the node changed, to be planned. Raises as `node_change`."""
+    """Return the whole topology document with one node changed, as the input for a plan.
+
+    Raises the same errors as `node_change`.
+    """
     topology = node_change(stored, name, document).applied(stored.declared)
     return TopologyDocument(topology=topology, sources=dict(stored.sources), exact=True)
 
@@ -72,7 +75,11 @@ def _removal_change(stored: Stored, name: str) -> ChangeSet:
             ),
             "detach the NIC from the VM with 'virsh detach-interface'",
         )
-    known = [one for one, there in topology.nodes.items() if isinstance(there, EndpointNode)]
+    endpoint_names = [
+        node_name
+        for node_name, declared_node in topology.nodes.items()
+        if isinstance(declared_node, EndpointNode)
+    ]
     message = (
         (
             f"cannot remove node '{name}' from topology '{topology.name}': its kind is '{node.kind}', and "
@@ -82,7 +89,7 @@ def _removal_change(stored: Stored, name: str) -> ChangeSet:
         if node
         else f"topology '{topology.name}' has no namespace or VM '{name}'"
     )
-    raise NotFound(message, one_of(name, known, "choose one of these namespaces and VMs:"))
+    raise NotFound(message, one_of(name, endpoint_names, "choose one of these namespaces and VMs:"))
 
 
 def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
@@ -108,10 +115,10 @@ def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
 
 
 def _may_exceed_limits(topology: Topology, change: ChangeSet) -> bool:
-    """Check whether the node can raise a flow count that has a limit.
+    """Return whether the changed node could make the topology exceed a limit on the number of flows.
 
-    Measuring these counts is slow in a large topology. An interface in a router's network may give its bridge
-    a copy of all routes and port forwards.
+    This check avoids counting the flows, which is slow in a large topology. An interface in a routed network
+    matters because its bridge may need a copy of all routes and port forwards.
     """
     interfaces = (interface for node in change.written("nodes") for interface in node.interfaces.values())
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)

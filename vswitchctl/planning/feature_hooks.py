@@ -19,10 +19,10 @@ ReadHosts = Callable[[], Mapping[str, StoredHost]]
 
 @dataclass(frozen=True, kw_only=True)
 class HostCheck:
-    """The part of a topology that is on this host, and the state of this host.
+    """The input for a feature's checks: the local part of a topology and the state of this host.
 
-    Call the functions only if necessary. They read state that can change without an event, so the planner
-    cannot cache the result of a check that has called them.
+    Call the `read_*` functions only if necessary. These functions read state that can change without an
+    event, so the planner cannot cache the result of a check that calls them.
     """
 
     topology: Topology
@@ -59,10 +59,10 @@ class PlanHooks(Hooks):
     module: ClassVar[str] = "plan"
 
     refuse_in_cluster: Callable[[Topology, Stored | None, ReadHosts], None] = lambda *_: None
-    """Raise Conflict if the hosts cannot change from the stored layout to the new layout."""
+    """Raise Conflict if the hosts cannot change from the stored topology to the new topology."""
 
     refuse_on_host: Callable[[HostCheck], None] = lambda _: None
-    """Raise Conflict if this host cannot implement the layout of a file. Do not read ACLs or groups."""
+    """Raise Conflict if this host cannot implement the topology. The hook must not read ACLs or groups."""
 
     change_warnings: Callable[[Topology, Stored | None], Iterable[str]] = lambda *_: ()
     """Yield warnings about the difference between the new topology and the stored topology."""
@@ -71,7 +71,10 @@ class PlanHooks(Hooks):
     """Yield warnings about the parts of the topology that will not work on this host."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
-    """Plan the feature's own resources. An entity with such a change is not also reported as pending."""
+    """Return the planned changes to the resources that the feature manages itself.
+
+    The plan omits the warning that an entity is pending if this hook returns a change for that entity.
+    """
 
     plan_destroy: Callable[[HostPlan], Iterable[ChangeView]] = lambda _: ()
-    """Yield the feature's own resources that a destroy removes."""
+    """Yield a change for each resource of the feature that destroying the topology would remove."""

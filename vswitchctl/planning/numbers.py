@@ -1,4 +1,7 @@
-"""Numbers that a topology would have once it is stored: allocated anew only where its layout changed."""
+"""Predict the VLAN tags, conntrack zones, meter numbers and VNIs of a proposed topology.
+
+The result is cached, so a change to only ACLs or groups needs no new allocation.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from vswitchctl.model.topology import Topology
 
 
 class Numbers(NamedTuple):
-    """See the fields of `Stored`."""
+    """The VLAN tags, conntrack zones, meter numbers and VNIs that are allocated for a topology."""
 
     tags: Mapping[str, int]
     zones: Mapping[str, int]
@@ -27,14 +30,18 @@ class Numbers(NamedTuple):
 
 
 class CandidateNumbers:
-    """Allocates as the intent database will."""
+    """Predicts the tags, zones, meter numbers and VNIs that storing a topology will allocate."""
 
     def __init__(self) -> None:
         self._allocated = Latest(_allocated)
 
     def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> Numbers:
-        """layout: of the candidate, see `LayoutSplitter`. stored: what it replaces. Raises Conflict."""
-        others = (one for name, one in intent.items() if name != layout.name)
+        """Return the numbers that a proposed topology would get when it replaces `stored`.
+
+        `layout` is the proposed topology without its ACLs and groups (see `LayoutSplitter`). Raises Conflict
+        if no free number is left.
+        """
+        others = (entry for name, entry in intent.items() if name != layout.name)
         return self._allocated(
             layout, home, stored.tags, stored.zones, stored.meters, stored.vnis, *others
         )  # fmt: skip
@@ -49,10 +56,10 @@ def _allocated(
     vnis: Mapping[str, int],
     *others: Stored,
 ) -> Numbers:
-    intent = {one.topology.name: one for one in others}
+    intent = {stored.topology.name: stored for stored in others}
     return Numbers(
         allocate_tags(layout, tags),
         allocate_zones(layout, zones, taken_zones(intent, layout.name, home)),
         allocate_meters(layout, meters),
-        allocate_vnis(layout, vnis, {vni for one in others for vni in one.vnis.values()}),
+        allocate_vnis(layout, vnis, {vni for stored in others for vni in stored.vnis.values()}),
     )

@@ -1,6 +1,6 @@
-"""Refuse a change that uses a key which the release on some host does not support.
+"""Refuse a topology that uses a key which the vswitchctl release on one of the hosts does not support.
 
-The declaration of each key names its release. See `model/document/declaration.py`.
+Each key declares the minimum release that it requires. See `model/document/declaration.py`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def hosts_before(
 def refuse_new_keys(
     topology: Topology, home: str, read_hosts: ReadHosts, before: Topology | None = None
 ) -> None:
-    """Raise Conflict if a host is too old for a key of the topology.
+    """Raise Conflict if the topology uses a key that a host's vswitchctl release does not support.
 
     `home` is the host of a topology that declares no hosts. `before` is the topology that is stored now.
     """
@@ -43,7 +43,7 @@ def refuse_new_keys(
 def refuse_new_entity_keys(
     entity: object, read_stored: Callable[[], Stored | None], read_hosts: ReadHosts
 ) -> None:
-    """Raise Conflict if a host is too old for a key of one ACL, group or node of a stored topology."""
+    """Raise Conflict if an ACL, group or node uses a key that a host's release does not support."""
     if (releases := required_releases(entity)) and (stored := read_stored()):
         _require_releases(releases, stored.topology.hosts or (stored.home,), read_hosts(), stored.declared)
 
@@ -54,7 +54,10 @@ def _require_releases(
     registered: Mapping[str, StoredHost],
     before: Topology | None,
 ) -> None:
-    """Raise Conflict for the newest release that a host lacks, so that one upgrade solves the problem."""
+    """Raise Conflict if a host runs an older release than the topology requires.
+
+    The error names the newest required release, so that one upgrade solves the problem.
+    """
     for release in sorted(releases, key=lambda release: parse_version(release.version), reverse=True):
         hosts = registered if release.needed_to_read else topology_hosts
         older = hosts_before(parse_version(release.version), hosts, registered)

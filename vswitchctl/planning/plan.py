@@ -1,4 +1,4 @@
-"""Plan (dry run) an apply or a destroy: changes, warnings, and conflicts that refuse it."""
+"""Compute the changes, warnings and conflicts of an apply or a destroy without changing the host."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ T = TypeVar("T")
 
 
 class _Host(NamedTuple):
-    """The state of this host, read once for all that a request checks."""
+    """A snapshot of this host's state that all checks of one request share."""
 
     ovs: ObservedOvs
     netlink: ObservedNetlink
@@ -69,7 +69,7 @@ class _Host(NamedTuple):
 
 
 class _Live:
-    """Notes whether anything was read that can change without an event."""
+    """Records whether a check has read host state that can change without notifying the daemon."""
 
     def __init__(self) -> None:
         self.was_read = False
@@ -83,12 +83,16 @@ class _Live:
 
 
 def _placed(candidate: Stored, known: Stored | None) -> Stored:
-    """Return the candidate with the members and the migrations of the stored topology."""
+    """Add the stored topology's VM migrations, and its VMs that joined through libvirt, to `candidate`."""
     return candidate if known is None else relocated(with_members(candidate, known.members), known.moves)
 
 
 class Planner:
-    """Thread-safe: holds the loop's lock, but not while a remote switch is asked."""
+    """Checks proposed topologies and computes their plans.
+
+    The class is thread-safe. The planner holds the reconcile loop's lock while it examines this host, but not
+    while it queries a remote switch.
+    """
 
     def __init__(
         self,
@@ -102,14 +106,15 @@ class Planner:
         self._loop = loop
         self._apps = apps
         self._features = tuple(load_hooks(PlanHooks).values())
-        all_checks()  # The first request should not have to wait for the imports.
+        # Import the validation checks now, so that the first request does not have to wait for them.
+        all_checks()
         self._remote = RemotePlanner(loop, apps)
         self._halves, self._declared, self._numbers = LayoutSplitter(), LayoutSplitter(), CandidateNumbers()
         self._accepted: tuple[object, ...] = ()
         self._refuse_invalid = Latest(refuse_invalid)
 
     def check(self, document: TopologyDocument) -> None:
-        """Raises InvalidTopology, and Conflict where the host cannot be as the document says."""
+        """Raise InvalidTopology if the document is invalid, or Conflict if this host cannot implement it."""
         intent = self._read()
         candidate = self._candidate(document, intent)
         with self._loop.paused():
@@ -117,7 +122,7 @@ class Planner:
         self._remote.plan(candidate, intent, flows=False)
 
     def check_node(self, topology: str, name: str, document: NodeDocument) -> None:
-        """Raise Conflict if a single node needs a foreign device, or if a NIC would lose its protection."""
+        """Raise Conflict if a node needs a device that is in use, or a NIC would lose its protection."""
         intent = self._read()
         stored = find(intent, topology)
         change = change_of(stored.declared, name, document)
@@ -136,40 +141,42 @@ class Planner:
         refuse_taken_nics(here, intent, facts.vms)
 
     def plan(self, document: TopologyDocument, *, flows: bool = False, impact: bool = False) -> PlanView:
-        """What an apply of `document` would do now. flows=True gives each flow change as a ChangeView too.
+        """Return the changes that applying `document` would cause now.
 
-        impact=True says what that means for traffic and for the switch.
+        If `flows` is true, the plan lists every changed flow. If `impact` is true, the plan also describes
+        the effects on traffic and on the switch.
         """
         intent = self._read()
-        known = intent.get(document.topology.name)
-        unjoined = self._without_members(document, intent)
-        candidate = _placed(unjoined, known)
-        # The hosts give the members new addresses just after the apply, if the old addresses no longer fit.
-        members = renumbered_members(known, unjoined.topology) if known is not None else ()
-        settled = candidate
-        if known is not None and members is not known.members:
-            settled = _placed(unjoined, replace(known, members=members))
+        stored = intent.get(document.topology.name)
+        without_members = self._without_members(document, intent)
+        candidate = _placed(without_members, stored)
+        # VMs that joined through libvirt get new IP addresses just after the apply if their old addresses no
+        # longer fit the network.
+        members = renumbered_members(stored, without_members.topology) if stored is not None else ()
+        renumbered = candidate
+        if stored is not None and members is not stored.members:
+            renumbered = _placed(without_members, replace(stored, members=members))
         declared = self._here(document.topology, candidate)
         with self._loop.paused():
             host = self._observed()
             desired = self._desired(candidate, declared, intent, host)
             view = self._view(candidate, desired, host, flows=flows)
             if impact:
-                view = with_impact(intent, settled, view, desired)
+                view = with_impact(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
-        of_features = [
-            text for hooks in self._features for text in hooks.change_warnings(document.topology, known)
+        feature_warnings = [
+            text for hooks in self._features for text in hooks.change_warnings(document.topology, stored)
         ]
-        lost = lost_members(known, settled.topology, settled.refused)
-        machines = *machine_warnings(declared, host.facts.vms), *lost
-        machines += tuple(mtu_warnings(known, settled, self._domains(), host.netlink.owned.taps))
-        warnings = (*view.warnings, *of_features, *machines)
-        former = known.declared if known is not None else None
+        lost = lost_members(stored, renumbered.topology, renumbered.refused)
+        vm_warnings = *machine_warnings(declared, host.facts.vms), *lost
+        vm_warnings += tuple(mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps))
+        warnings = (*view.warnings, *feature_warnings, *vm_warnings)
+        former = stored.declared if stored is not None else None
         chosen = changed_addresses(candidate.declared, former)
-        kept = () if document.exact else standalone_nodes(document.topology, former)
-        difference = declared_plan(known, settled, impact=impact)
+        retained_nodes = () if document.exact else standalone_nodes(document.topology, former)
+        difference = declared_plan(stored, renumbered, impact=impact)
         return view.model_copy(
-            update={"warnings": warnings, "addresses": chosen, "kept": kept, "declared": difference}
+            update={"warnings": warnings, "addresses": chosen, "kept": retained_nodes, "declared": difference}
         )
 
     def _here(self, topology: Topology, candidate: Stored) -> Topology:
@@ -181,14 +188,14 @@ class Planner:
         return _Host(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
     def _candidate(self, document: TopologyDocument, intent: Intent) -> Stored:
-        """As it would be stored now, with each guest and namespace that migrated where it is.
+        """Return the topology as it would be stored, with migrated endpoints on their current hosts.
 
-        Raises InvalidTopology, and Conflict where a host runs too old a release for it.
+        Raises InvalidTopology. Raises Conflict if a host runs a release that is too old for the topology.
         """
         return _placed(self._without_members(document, intent), intent.get(document.topology.name))
 
     def _without_members(self, document: TopologyDocument, intent: Intent) -> Stored:
-        """Return the candidate as the file declares it, without members and migrations."""
+        """Return the proposed topology, ignoring migrations and the VMs that joined through libvirt."""
         topology = document.topology
         self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
         refuse_in_cluster(topology, intent.get(topology.name), self._hosts)
@@ -216,12 +223,13 @@ class Planner:
         )
 
     def _desired(self, candidate: Stored, declared: Topology, intent: Intent, host: _Host) -> DesiredState:
-        """This host's desired state with the candidate. Raises Conflict where it cannot be so.
+        """Return this host's desired state for a proposed topology, or raise Conflict if it is impossible.
 
-        declared: the part of the document on this host, wherever guests have migrated since.
+        `declared` is the part of the topology that the file places on this host, regardless of later
+        migrations.
         """
-        known = intent.get(declared.name)
-        refuse_lost_protection(declared, None if known is None else known.topology, host.facts.vms)
+        stored = intent.get(declared.name)
+        refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
         self._refuse(candidate, intent, host)
         desired = own_part(desired_with(self._loop, candidate, host.ovs, host.netlink), declared.name)
         refuse_flows(self._loop, candidate, desired, host.ovs)
@@ -229,22 +237,22 @@ class Planner:
 
     def _view(self, candidate: Stored, desired: DesiredState, host: _Host, *, flows: bool) -> PlanView:
         topology = candidate.topology
-        here = self._here(topology, candidate)
+        local_topology = self._here(topology, candidate)
         plan = HostPlan(candidate, desired, self._loop.host, self._domains())
         resources = [hooks.plan_apply(plan) for hooks in self._features]
         changes = [change for resource in resources for change in resource.changes]
         planned_entities = {change.entity for change in changes}
-        lacking = (
-            f"{one.entity}: {why}"
-            for one, why in desired.pending.items()
-            if one.topology == topology.name and one.entity not in planned_entities
+        pending_warnings = (
+            f"{owner.entity}: {reason}"
+            for owner, reason in desired.pending.items()
+            if owner.topology == topology.name and owner.entity not in planned_entities
         )
         warnings = (
-            *warnings_of(topology, here, host.netlink, host.facts),
-            *idle_warnings(here, host.netlink, host.ovs),
+            *warnings_of(topology, local_topology, host.netlink, host.facts),
+            *idle_warnings(local_topology, host.netlink, host.ovs),
             *(f"{entity}: {text}" for entity, text in external_bridges(topology)),
             *(text for hooks in self._features for text in hooks.host_warnings(plan)),
-            *lacking,
+            *pending_warnings,
         )
         view = machine_view(
             self._loop,
@@ -263,28 +271,30 @@ class Planner:
         return ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
 
     def _beside(self, name: str) -> list[TunnelEnds]:
-        """What the tunnels of all other topologies need of this host."""
+        """Return this host's tunnel endpoints for all topologies except the named topology."""
         return [ends for ends in self._loop.snapshot().last_pass.desired.ends if ends.owner.topology != name]
 
     def _underlay_without(self, name: str, facts: Facts) -> DesiredState:
-        """Return the underlay that remains without a topology."""
+        """Return the desired state of this host's underlay after the named topology is removed."""
         try:
             return Compiler(self._apps).compile({}, facts, beside=self._beside(name))
         except Exception:
             if not self._loop.snapshot().last_pass.desired.faults:
                 raise
-            return DesiredState()  # The loop reports this error, and a destroy may be the remedy.
+            # Ignore the compiler error. The reconcile loop already reports it, and destroying the topology
+            # may fix it.
+            return DesiredState()
 
     def plan_destroy(self, name: str) -> PlanView:
-        """What a destroy would do now. Raises NotFound."""
+        """Return the changes that destroying a topology would cause now. Raises NotFound."""
         with self._loop.paused():
             stored = find(self._read(), name)
             host = self._observed()
-            left = self._underlay_without(name, host.facts)
+            remaining = self._underlay_without(name, host.facts)
             view = machine_view(
-                self._loop, stored, left, host.netlink, host.ovs, flows=False, vms=host.facts.vms
+                self._loop, stored, remaining, host.netlink, host.ovs, flows=False, vms=host.facts.vms
             )
-        plan = HostPlan(stored, left, self._loop.host, self._domains())
+        plan = HostPlan(stored, remaining, self._loop.host, self._domains())
         changes = (
             *view.changes,
             *(change for hooks in self._features for change in hooks.plan_destroy(plan)),
@@ -296,44 +306,47 @@ class Planner:
         return view.beside(*self._remote.plan_destroy(stored))
 
     def _refuse(self, candidate: Stored, intent: Intent, host: _Host) -> None:
-        """Raise Conflict where this host cannot be as the document says.
+        """Raise Conflict if this host cannot implement the proposed topology.
 
-        None of it depends on groups and ACLs, so the layout is examined once while the host is the same.
-        Where that takes a look at more of the host, it is examined each time: most changes of that have no
-        event.
+        The checks do not depend on ACLs or groups. A successful result is therefore cached until the rest of
+        the topology, another topology or the host changes. The result is not cached if a check reads
+        additional host state, because most of that state can change without an event.
         """
-        others = (one for name, one in intent.items() if name != candidate.topology.name)
+        others = (stored for name, stored in intent.items() if name != candidate.topology.name)
         layouts = self._halves.layout(candidate.topology), self._declared.layout(candidate.declared)
         examined = (*layouts, candidate.home, *host, *others)
         if same(self._accepted, examined):
             return
         ovs, netlink, facts = host
-        now = _Live()
+        live_reads = _Live()
         refuse_conflicts(candidate, intent, netlink, ovs, self._loop.host)
-        here = self._here(candidate.topology, candidate)
-        refuse_bypassed(here, facts.vms)
-        refuse_taken_nics(here, intent, facts.vms)
+        local_topology = self._here(candidate.topology, candidate)
+        refuse_bypassed(local_topology, facts.vms)
+        refuse_taken_nics(local_topology, intent, facts.vms)
         ends, uplinks = outer_wiring(candidate.topology, facts, candidate.home)
         is_port = ends is not None and ends.device and ends.udp_ports
         underlay = (self._loop.host, ends.device) if ends is not None and is_port else None
         devices = self._loop.netlink
-        refuse_loss_of_tc(here, ovs, now.read(devices.ingress_filtered), underlay)
-        refuse_used_uplinks(candidate, uplinks, ovs, now.read(devices.uses), facts.moved)
+        refuse_loss_of_tc(local_topology, ovs, live_reads.read(devices.ingress_filtered), underlay)
+        refuse_used_uplinks(candidate, uplinks, ovs, live_reads.read(devices.uses), facts.moved)
         check = HostCheck(
-            topology=here,
+            topology=local_topology,
             facts=facts,
             ovs=ovs,
-            read_qdiscs=now.read(devices.qdiscs),
-            read_speeds=now.read(devices.speeds),
-            read_max_meters=partial(self._most_meters, ovs, now),
+            read_qdiscs=live_reads.read(devices.qdiscs),
+            read_speeds=live_reads.read(devices.speeds),
+            read_max_meters=partial(self._most_meters, ovs, live_reads),
         )
         for hooks in self._features:
             hooks.refuse_on_host(check)
-        if not now.was_read:
+        if not live_reads.was_read:
             self._accepted = examined
 
     def _most_meters(self, ovs: ObservedOvs, now: _Live, kind: str) -> int | None:
-        """As of the loop; None is no answer that holds."""
-        found = self._loop.max_meter_id(kind, ovs)
-        now.was_read |= found is None
-        return found
+        """Return the highest meter ID of a datapath type, or None if the limit is not known yet.
+
+        An unknown limit prevents the planner from caching the result of its checks.
+        """
+        max_meter_id = self._loop.max_meter_id(kind, ovs)
+        now.was_read |= max_meter_id is None
+        return max_meter_id

@@ -1,12 +1,12 @@
-"""Progress of applies and destroys: each follows the reconcile loop until its topology is settled.
+"""Track the progress of apply, rollback and destroy operations on this host.
 
-An operation has no thread of its own: its state is derived from the passes of the loop since it began,
-whenever a caller waits for it. A topology is settled by the first pass that began after the operation
-did, saw what it stored, and left it verified or with a failure; a `pending` one (a port that Open vSwitch has
-not numbered, an uplink that is not plugged in) is waited for.
+An operation has no thread of its own. Its state is derived from the passes of the reconcile loop. An
+operation ends with the first later pass that sees the stored change and either verifies the topology or
+fails. The operation keeps running while a resource is pending, such as a port without an OpenFlow port number
+or a missing uplink.
 
-A pass counts once the loop has called `passed`: the watchers before this one have recorded its events by
-then, so the end of an operation follows the events of what it made.
+A pass is evaluated only after the loop has called `Operations.passed`. The earlier watchers have recorded
+their events by then, so the journal shows an operation's changes before its end.
 """
 
 from __future__ import annotations
@@ -31,14 +31,18 @@ from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Wa
 from vswitchctl.reconcile.snapshot import Snapshot
 
 KEPT = 256
-"""Operations remembered; the oldest go first."""
+"""The daemon remembers at most this many operations, and discards the oldest operation first."""
 
 FINISHED = OperationState.DONE, OperationState.FAILED
 
 
 @dataclass(frozen=True, slots=True)
 class _Operation:
-    """Passes up to `since` did not see what was stored, those after `stored` did, those between may have."""
+    """An operation, with the numbers of the reconcile passes between which its change was stored.
+
+    Passes up to number `since` did not see the change. Passes after number `stored` did see the change. The
+    passes in between may have seen the change.
+    """
 
     view: OperationView
     since: int
@@ -47,7 +51,10 @@ class _Operation:
 
 
 class Operations(Watcher):
-    """Thread-safe. Watches the loop, and records the progress of each in the event journal."""
+    """Tracks operations by watching the reconcile loop, and records their progress in the event journal.
+
+    The class is thread-safe.
+    """
 
     def __init__(self, loop: LoopHandle, journal: Journal | None = None) -> None:
         self._loop = loop
@@ -61,7 +68,10 @@ class Operations(Watcher):
             self._passed = loop.snapshot().last_pass.number
 
     def moment(self) -> int:
-        """To take before storing a change: passes that have begun by then do not count for it."""
+        """Return the number of the latest reconcile pass that has started.
+
+        Call this method before storing a change, and give the result to `begin` as `since`.
+        """
         return self._loop.begun()
 
     def begin(
@@ -73,9 +83,9 @@ class Operations(Watcher):
         *,
         here: bool = True,
     ) -> OperationView:
-        """Follow what the loop makes of a change that was stored after `since`, and wake the loop.
+        """Start tracking a change that was stored after reconcile pass `since` began, and wake the loop.
 
-        here: this host has a part of the topology; else nothing is to be done.
+        `here` is false if the topology does not use this host. The operation is then done immediately.
         """
         view = OperationView(
             id=uuid.uuid4().hex[:12],
@@ -92,46 +102,48 @@ class Operations(Watcher):
                 self._running.add(view.id)
             while len(self._all) > KEPT:
                 self._settle(self._all.popitem(last=False)[0])
-            # Under the lock: its end must not be recorded before its beginning.
+            # Record the operation's start event while holding the lock, so that its end event cannot come
+            # first.
             self._tell(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
             )
-        # A pass that has begun since then sees the change, or is followed by another on account of it.
+        # An apply need not wake the loop if a new pass has already started. Either that pass sees the change,
+        # or the change triggers another pass.
         if kind == "destroy" or self._loop.begun() <= since:
             self._loop.mark()
         return view
 
     def running(self) -> int:
-        """How many are under way."""
+        """Return the number of running operations."""
         with self._lock:
             return len(self._running)
 
-    # -- called by the loop, in its thread -----------------------------------------------------------------
+    # The reconcile loop calls `step` and `passed` in its own thread.
 
     def step(self, step: PassStep) -> None:
-        """Record a step of the pass in progress for the operations that it counts for."""
+        """Record a step of the current reconcile pass for each operation that started before the pass."""
         if not self._running:
             return
         begun = self._loop.begun()
         with self._lock:
-            running = [self._all[one] for one in self._running]
-        for view in (one.view for one in running if begun > one.since):
+            running = [self._all[operation_id] for operation_id in self._running]
+        for view in (operation.view for operation in running if begun > operation.since):
             message = (
                 f"the {view.kind} operation on topology {view.topology} has reached the step: {step.name}"
             )
             self._tell(EventKind.OPERATION_STEP, view, message, step=step.name, total=step.total)
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Record the end of operations that this pass settles."""
+        """Update the running operations after a reconcile pass, and record which operations have ended."""
         with self._lock:
             self._passed = after.number
             self._lock.notify_all()
-        for one in tuple(self._running):
-            with suppress(NotFound):  # evicted meanwhile by newer operations
-                self.get(one)
+        for operation_id in tuple(self._running):
+            with suppress(NotFound):  # Newer operations may have evicted this operation in the meantime.
+                self.get(operation_id)
 
     def get(self, operation_id: str) -> OperationView:
-        """As it stands now. Raises NotFound."""
+        """Return the current state of an operation. Raises NotFound if the ID is unknown."""
         with self._lock:
             operation = self._all.get(operation_id)
             if operation is None:
@@ -148,23 +160,23 @@ class Operations(Watcher):
             return operation.view
 
     def _ended(self, view: OperationView) -> None:
-        """Under the lock."""
+        """Record the result of an operation if it has finished. The caller must hold the lock."""
         if view.state not in FINISHED:
             return
         self._settle(view.id)
-        what = f"the {view.kind} operation on topology {view.topology}"
+        subject = f"the {view.kind} operation on topology {view.topology}"
         seconds, changes = round(view.seconds, 3), view.total
         if view.state is OperationState.DONE:
             change_count = counted(changes, "change")
-            message = f"{what} is done: {change_count}"
+            message = f"{subject} is done: {change_count}"
             self._tell(EventKind.OPERATION_ENDED, view, message, seconds=seconds, changes=changes)
         else:
             reason = view.errors[0] if view.errors else "the cause is unknown"
             fields = {"seconds": seconds, "changes": changes, "errors": len(view.errors)}
-            self._tell(EventKind.OPERATION_FAILED, view, f"{what} failed: {reason}", **fields)
+            self._tell(EventKind.OPERATION_FAILED, view, f"{subject} failed: {reason}", **fields)
 
     def _settle(self, operation_id: str) -> None:
-        """It has ended, or is forgotten. Under the lock."""
+        """Run the callbacks of an operation that has ended or was evicted. The caller must hold the lock."""
         self._running.discard(operation_id)
         for awaited, call in self._at_end.values():
             if awaited == operation_id:
@@ -172,9 +184,10 @@ class Operations(Watcher):
 
     @contextmanager
     def at_end(self, operation_id: str, call: Callable[[], None]) -> Iterator[None]:
-        """Meanwhile, call this once the operation ends or is forgotten; at once where it has or is.
+        """Run the callback `call` if the operation ends or is evicted while this context is active.
 
-        It is called from whatever thread, and must return at once. Unlike `wait`, no step of a pass wakes it.
+        If the operation is no longer running, the callback runs immediately. The callback can run in any
+        thread and must not block. Unlike `wait`, this method does not react to intermediate progress.
         """
         key = object()
         with self._lock:
@@ -183,7 +196,9 @@ class Operations(Watcher):
             else:
                 call()
         try:
-            with suppress(NotFound):  # the pass that settles it may have ended before it was begun
+            # Update the operation now, because the reconcile pass that completed it may have ended before
+            # `begin` was called.
+            with suppress(NotFound):
                 self.get(operation_id)
             yield
         finally:
@@ -191,24 +206,34 @@ class Operations(Watcher):
                 self._at_end.pop(key, None)
 
     def _tell(self, kind: EventKind, view: OperationView, message: str, **fields: str | float) -> None:
-        named: dict[str, FieldValue] = {"operation": view.id, "of": view.kind, "generation": view.generation}
-        self._journal.record(NewEvent(kind, message, view.topology, "", {**named, **fields}))
+        common_fields: dict[str, FieldValue] = {
+            "operation": view.id,
+            "of": view.kind,
+            "generation": view.generation,
+        }
+        self._journal.record(NewEvent(kind, message, view.topology, "", {**common_fields, **fields}))
 
     def wait(self, operation_id: str, seen: OperationView | None, timeout: float) -> OperationView:
-        """Block until it differs from `seen` in more than time, or for `timeout` seconds. Raises NotFound."""
+        """Wait at most `timeout` seconds until an operation's state differs from `seen`, and return it.
+
+        A change of only the elapsed time does not end the wait. Raises NotFound.
+        """
         deadline = time.monotonic() + timeout
         while True:
             state = self._counted(deadline - time.monotonic())
             view = self.get(operation_id)
-            left = deadline - time.monotonic()
-            if seen is None or left <= 0 or view.state in FINISHED:
+            remaining = deadline - time.monotonic()
+            if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
             if view.model_copy(update={"seconds": seen.seconds}) != seen:
                 return view
-            self._loop.wait(state, left)
+            self._loop.wait(state, remaining)
 
     def _counted(self, timeout: float) -> Snapshot:
-        """The loop's state, once its last pass counts or after `timeout` seconds."""
+        """Return a snapshot of the reconcile loop after the loop has called `passed` for its last pass.
+
+        The method waits at most `timeout` seconds for that call.
+        """
         snapshot = self._loop.snapshot()
         with self._lock:
             self._lock.wait_for(lambda: snapshot.last_pass.number <= self._passed, timeout)
@@ -223,8 +248,8 @@ def _look(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
             update={"done": step.done, "total": step.total, "step": step.name, "seconds": seconds}
         )
     outcome = last.outcomes.get(view.topology)
-    settled = _destroyed if view.kind == "destroy" else _applied
-    state, errors = settled(view, outcome, last.number > operation.stored)
+    evaluate = _destroyed if view.kind == "destroy" else _applied
+    state, errors = evaluate(view, outcome, last.number > operation.stored)
     if last.stale:
         state, errors = OperationState.FAILED, (last.stale,)
     total = max(view.total, last.changes)
@@ -245,7 +270,10 @@ _Settled = tuple[OperationState, tuple[str, ...]]
 
 
 def _destroyed(_view: OperationView, outcome: Outcome | None, seen: bool) -> _Settled:
-    """seen: the pass certainly read the database after the change was stored."""
+    """Return the state and the errors of a destroy operation after a reconcile pass.
+
+    `seen` is true if the pass certainly read the database after the topology was deleted.
+    """
     if outcome is None:
         return (OperationState.DONE if seen else OperationState.RUNNING), ()
     if not outcome.gone:
@@ -268,5 +296,5 @@ def _applied(view: OperationView, outcome: Outcome | None, seen: bool) -> _Settl
 
 
 def _reasons(outcome: Outcome) -> tuple[str, ...]:
-    both = [*outcome.failures.items(), *outcome.pending.items()]
-    return tuple(f"{owner.entity}: {reason}" for owner, reason in sorted(both))
+    problems = [*outcome.failures.items(), *outcome.pending.items()]
+    return tuple(f"{owner.entity}: {reason}" for owner, reason in sorted(problems))

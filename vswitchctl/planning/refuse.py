@@ -1,4 +1,4 @@
-"""Conflicts that refuse an apply before anything is touched, and warnings. Pure."""
+"""Detect the conflicts that prevent an apply, and collect warnings, before the host is changed."""
 
 from __future__ import annotations
 
@@ -26,14 +26,17 @@ MAX_LISTED = 4
 
 
 def refuse_invalid(topology: Topology, known: Stored | None) -> None:
-    """Raise InvalidTopology. known: what is stored of it, which is valid."""
+    """Raise InvalidTopology if the topology has errors.
+
+    `known` is the stored version of the topology, which is assumed to be valid.
+    """
     errors = validate_edit(topology, None if known is None else known.declared)
     if errors:
         raise InvalidTopology(errors)
 
 
 def refuse_in_cluster(topology: Topology, stored: Stored | None, read_hosts: ReadHosts) -> None:
-    """Raise Conflict if a feature finds that the hosts cannot change to the new layout."""
+    """Raise Conflict if a feature reports that the hosts cannot change to the new topology."""
     if stored is None or not shares_layout(topology, stored.topology):
         for hooks in load_hooks(PlanHooks).values():
             hooks.refuse_in_cluster(topology, stored, read_hosts)
@@ -42,45 +45,51 @@ def refuse_in_cluster(topology: Topology, stored: Stored | None, read_hosts: Rea
 def refuse_conflicts(
     candidate: Stored, intent: Intent, netlink: ObservedNetlink, ovs: ObservedOvs, host: str
 ) -> None:
-    """Raise Conflict where a device is another topology's or foreign; nothing was touched.
+    """Raise Conflict if the topology needs a device that belongs to another topology or other software.
 
-    Of other hosts only what topologies say is known here: their devices are looked at there.
+    For other hosts, this function compares only the declared topologies. Each host checks its actual devices
+    itself.
     """
     topology = candidate.declared
     others = {name: stored for name, stored in intent.items() if name != topology.name}
     taken = {
-        (place or stored.home, what): name
+        (place or stored.home, resource): name
         for name, stored in others.items()
-        for place, what, _ in claims(stored.declared)
+        for place, resource, _ in claims(stored.declared)
     }
-    # Tunnels share a device with each other, and with nothing else.
-    carrying = {
-        (one.host, one.what): stored.topology.name
+    # The tunnels of several topologies may share an underlay device, but nothing else may use that device.
+    underlay_users = {
+        (claimed.host, claimed.what): stored.topology.name
         for stored in (*others.values(), candidate)
-        for one in underlays(stored.topology)
+        for claimed in underlays(stored.topology)
     }
-    problems, theirs = list[str](), defaultdict[str, list[str]](list)
-    any_use = taken | carrying
-    wanted = [*((one, any_use) for one in claims(topology)), *((one, taken) for one in underlays(topology))]
-    for (place, claim, entity), had in wanted:
+    problems, conflicts = list[str](), defaultdict[str, list[str]](list)
+    any_use = taken | underlay_users
+    wanted = [
+        *((claimed, any_use) for claimed in claims(topology)),
+        *((claimed, taken) for claimed in underlays(topology)),
+    ]
+    for (place, claim, entity), users in wanted:
         kind, _, name = claim.partition(":")
-        if (place or candidate.home, claim) in had:
-            user = had[place or candidate.home, claim]
+        if (place or candidate.home, claim) in users:
+            user = users[place or candidate.home, claim]
             if kind == "libvirt":
                 problems.append(
                     f"topology '{user}' already uses the libvirt network '{name}'. To choose another "
                     f"name, set 'libvirt: NAME' on {entity}"
                 )
             else:
-                theirs[user].append(name)
+                conflicts[user].append(name)
         elif kind in ("dev", "netns") and is_here(place, host, candidate.home):
             node = topology.nodes.get(entity.removeprefix("nodes/"))
-            if not isinstance(node, Bridge) or node.switch in (None, place):  # else it is a device elsewhere
+            # Skip this check for a bridge on a remote switch, because that bridge is not a device of this
+            # host.
+            if not isinstance(node, Bridge) or node.switch in (None, place):
                 problems += _not_ours(topology, kind, name, entity, netlink, ovs)
-    problems += [f"topology '{other}' already uses {join_first(names)}" for other, names in theirs.items()]
+    problems += [f"topology '{owner}' already uses {join_first(names)}" for owner, names in conflicts.items()]
     if problems:
         remedy = "rename the nodes, or remove the devices or topologies that use the same names"
-        if any(name.startswith(DEFAULT_PREFIX) for names in theirs.values() for name in names):
+        if any(name.startswith(DEFAULT_PREFIX) for names in conflicts.values() for name in names):
             remedy += (
                 ". A node with 'hosts: all' generates its bridge names from a prefix. To change those "
                 "names, set 'bridge_prefix' on that node, for example 'bridge_prefix: lab-'"
@@ -91,7 +100,7 @@ def refuse_conflicts(
 def _not_ours(
     topology: Topology, kind: str, name: str, entity: str, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> Iterator[str]:
-    """Why a device or namespace on this host cannot be the entity's."""
+    """Yield the reasons why an entity cannot use the named device or namespace on this host."""
     node = topology.nodes.get(entity.removeprefix("nodes/"))
     if isinstance(node, LinuxBridge) and node.external:
         if name in netlink.devices and name not in netlink.foreign_bridges:
@@ -99,7 +108,7 @@ def _not_ours(
                 f"{entity}: the node is marked as external, but device '{name}' is not a Linux bridge that "
                 "other software manages"
             )
-    elif node is None or isinstance(node, Uplink):  # a device that is there
+    elif node is None or isinstance(node, Uplink):  # Uplinks and underlays use a device that already exists.
         if name in ovs.names and ovs.names[name] is None:
             bridge = ovs.foreign_ports.get(name, "").partition(" ")[0]
             problem = (
@@ -123,11 +132,13 @@ def refuse_loss_of_tc(
     filtered: Callable[[], Collection[str]],
     underlay: tuple[str, str] | None = None,
 ) -> None:
-    """Raise Conflict where Open vSwitch would remove a foreign ingress qdisc from a device.
+    """Raise Conflict if adding a device as an Open vSwitch port would delete the device's ingress qdisc.
 
-    It can leave egress qdiscs alone (`KEEP_TC` in drivers/ovsdb/port_qos.py), but not those for ingress:
-    https://github.com/openvswitch/ovs-issues/issues/210. filtered: devices with an ingress qdisc.
-    underlay: host and device, where tunnels make that a port, too.
+    Open vSwitch can preserve egress qdiscs (see `drivers/ovsdb/port_qos.py`), but not ingress qdiscs:
+    https://github.com/openvswitch/ovs-issues/issues/210.
+
+    `filtered` returns the devices that have an ingress qdisc. `underlay` is (host, device) if the tunnels
+    also need the underlay device as a port.
     """
     ports = [
         (f"nodes/{name}", device)
@@ -137,10 +148,10 @@ def refuse_loss_of_tc(
     ]
     if underlay is not None:
         ports.append((f"hosts/{underlay[0]}", underlay[1]))
-    coming = [(entity, device) for entity, device in ports if device not in ovs.names]
-    lost = filtered() if coming else ()
-    for entity, device in coming:
-        if device in lost:
+    new_ports = [(entity, device) for entity, device in ports if device not in ovs.names]
+    filtered_devices = filtered() if new_ports else ()
+    for entity, device in new_ports:
+        if device in filtered_devices:
             raise Conflict(
                 (
                     f"{entity}: device '{device}' has an ingress qdisc, which Open vSwitch would delete "
@@ -151,32 +162,32 @@ def refuse_loss_of_tc(
 
 
 def refuse_bypassed(topology: Topology, vms: VmFacts) -> None:
-    """Raise Conflict where policy is declared for a NIC that bypasses the switch."""
+    """Raise Conflict if the topology declares a policy for a NIC whose traffic bypasses the switch."""
     problems = []
     for name, node in topology.nodes.items():
         if not isinstance(node, Vm):
             continue
         for mac in node.interfaces:
-            why = unenforced(topology, f"{name}:{mac}", vms.vif(VifKey(node.domain, mac)))
-            if why:
-                problems.append(f"interfaces/{name}:{mac}: {why}")
+            reason = unenforced(topology, f"{name}:{mac}", vms.vif(VifKey(node.domain, mac)))
+            if reason:
+                problems.append(f"interfaces/{name}:{mac}: {reason}")
     if problems:
         raise Conflict(join_first(problems, "; "), ENFORCEABLE)
 
 
 def refuse_taken_nics(topology: Topology, intent: Intent, vms: VmFacts) -> None:
-    """Raise Conflict where one NIC is declared twice, by its domain's name and by its UUID."""
+    """Raise Conflict if a NIC is declared twice, once by its VM's name and once by its VM's UUID."""
     seen: dict[tuple[str, str], str] = {}
     others = [stored.declared for name, stored in sorted(intent.items()) if name != topology.name]
-    for one in (*others, topology):
-        nodes = [(name, node) for name, node in one.nodes.items() if isinstance(node, Vm)]
+    for declared in (*others, topology):
+        nodes = [(name, node) for name, node in declared.nodes.items() if isinstance(node, Vm)]
         for name, node in nodes:
             for mac in node.nics:
                 vm = vms.vif(VifKey(node.domain, mac)).vm
-                where = f"{one.name}/interfaces/{name}:{mac}"
-                if vm and seen.setdefault((vm, mac), where) != where:
+                path = f"{declared.name}/interfaces/{name}:{mac}"
+                if vm and seen.setdefault((vm, mac), path) != path:
                     raise Conflict(
-                        f"interface {where} is the same NIC as interface {seen[vm, mac]}",
+                        f"interface {path} is the same NIC as interface {seen[vm, mac]}",
                         "declare each NIC of a VM only once",
                     )
 
@@ -188,41 +199,49 @@ def join_first(texts: Sequence[str], separator: str = ", ") -> str:
 
 
 def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) -> bool:
-    # The local port of an Open vSwitch bridge of ours is a device without our alias.
+    # The local port of a bridge that vswitchctl created has no ownership alias, but still belongs to
+    # vswitchctl.
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 
 def warnings_of(
     topology: Topology, here: Topology, netlink: ObservedNetlink, facts: Facts
 ) -> tuple[str, ...]:
-    """here: the part of the topology that is on this host."""
-    found = [str(finding) for finding in validate_submitted(topology) if finding.severity == "warning"]
+    """Return the warnings about a topology's declarations, missing uplinks, MTUs and checksum offload.
+
+    `here` is the part of the topology that is on this host.
+    """
+    warnings = [str(finding) for finding in validate_submitted(topology) if finding.severity == "warning"]
     for name, node in here.nodes.items():
         missing = set(node.interfaces) - netlink.devices.keys() if type(node) is Uplink else ()
         for device in sorted(missing):
-            found.append(
+            warnings.append(
                 f"nodes/{name}: device '{device}' does not exist yet, so the uplink's port stays "
                 "pending until the device appears"
             )
-    long = long_packets(topology, lambda key: facts.vms.vif(key).mtu)
-    found += [f"{entity}: {lost}; {remedy}" for entity, lost, remedy in long]
-    return (*found, *_checksums(here, facts))
+    mtu_problems = long_packets(topology, lambda key: facts.vms.vif(key).mtu)
+    warnings += [f"{entity}: {lost}; {remedy}" for entity, lost, remedy in mtu_problems]
+    return (*warnings, *_checksums(here, facts))
 
 
 def _checksums(topology: Topology, facts: Facts) -> Iterator[str]:
-    """Checksum offload: the userspace datapath forwards partial checksums; only the guest can turn it off."""
-    unfinished = any(vif.host_checksum for vif in facts.vms.vifs.values())
-    for link in topology.links if unfinished else ():
-        for end, other in link.ways:
+    """Yield a warning for each VM that uses checksum offload on a bridge with the userspace datapath.
+
+    That datapath forwards packets with incomplete checksums. The offload can be disabled only in the VM's
+    configuration.
+    """
+    uses_offload = any(vif.host_checksum for vif in facts.vms.vifs.values())
+    for link in topology.links if uses_offload else ():
+        for end, peer in link.ways:
             name, mac = split_end(end)
-            vm, bridge = topology.nodes[name], topology.nodes.get(other)
+            vm, bridge = topology.nodes[name], topology.nodes.get(peer)
             if not isinstance(vm, Vm) or not isinstance(bridge, Bridge):
                 continue
             vif = facts.vms.vif(VifKey(vm.domain, mac))
             if vif.host_checksum and not needs_detour(vif) and datapath_type(bridge, facts) == "netdev":
                 yield (
                     f"interfaces/{end}: the VM may offload TCP and UDP checksums to the host, but "
-                    f"bridge '{other}' uses the userspace datapath, which sends such packets with wrong "
+                    f"bridge '{peer}' uses the userspace datapath, which sends such packets with wrong "
                     "checksums; add <driver><host csum='off' gso='off' tso4='off' tso6='off' ecn='off' "
                     "ufo='off'/></driver> to the interface in the VM's XML"
                 )

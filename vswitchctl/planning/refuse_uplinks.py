@@ -1,4 +1,4 @@
-"""Refuse uplinks that would cut the host off from a device that it uses itself. Pure."""
+"""Refuse an uplink if the host itself uses the uplink's device and would lose connectivity."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 
 Uses = Callable[[Collection[str]], Mapping[str, DeviceUse]]
-"""The host's own use of devices, by name, without those that are not there."""
+"""A function that returns how the host uses each named device. Missing devices are omitted."""
 
 
 def refuse_used_uplinks(
@@ -23,24 +23,25 @@ def refuse_used_uplinks(
     uses: Uses,
     moved: Collection[str] = (),
 ) -> None:
-    """Raise Conflict where a device that this host needs would become a port of the kernel's datapath.
+    """Raise Conflict if a device that this host needs would become a port of the kernel datapath.
 
-    uplinks: those on this host. moved: devices with a port that the host uses in their place.
-    A reconcile pass decides likewise: `add_uplink` in compiler/wiring_uplinks.py.
+    `uplinks` contains the uplinks on this host. `moved` contains the devices whose host addresses have
+    already moved to a bridge port. The reconcile loop makes the same decision in
+    `compiler/wiring_uplinks.py`.
     """
-    devices = coming((one.device for one in uplinks), ovs)
-    found = uses(devices) if devices else {}
-    for one in uplinks:
-        use = found.get(one.device)
-        why = abandoned(one, moved) or (None if use is None else hindrance(one, use))
-        if why is not None:
-            source = candidate.source(f"nodes/{one.name}")
-            where = f"nodes/{one.name}{f' ({source})' if source else ''}"
-            raise Conflict(f"{where}: {why.what}", why.remedy)
+    devices = coming((uplink.device for uplink in uplinks), ovs)
+    device_uses = uses(devices) if devices else {}
+    for uplink in uplinks:
+        use = device_uses.get(uplink.device)
+        problem = abandoned(uplink, moved) or (None if use is None else hindrance(uplink, use))
+        if problem is not None:
+            source = candidate.source(f"nodes/{uplink.name}")
+            location = f"nodes/{uplink.name}{f' ({source})' if source else ''}"
+            raise Conflict(f"{location}: {problem.what}", problem.remedy)
 
 
 def idle_warnings(here: Topology, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[str]:
-    """Warnings of host addresses on devices where they are unreachable."""
-    kernel = {name for name, spec in ovs.owned.bridges.items() if spec.datapath_type == "system"}
-    for one in idle_addresses(here, netlink.addressed, kernel):
-        yield f"{one.entity}: {one.found}; {one.remedy}"
+    """Yield a warning for each device on which the host's own IP addresses are unreachable."""
+    kernel_bridges = {name for name, spec in ovs.owned.bridges.items() if spec.datapath_type == "system"}
+    for problem in idle_addresses(here, netlink.addressed, kernel_bridges):
+        yield f"{problem.entity}: {problem.found}; {problem.remedy}"

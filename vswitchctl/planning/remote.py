@@ -1,4 +1,4 @@
-"""Plan an apply on remote switches, and refuse what they cannot do: each is asked, nothing is assumed."""
+"""Plan changes to remote switches, and query each switch to check that it supports the changes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Reached = AbstractContextManager[LoopHandle]
 
 
 class RemotePlanner:
-    """Thread-safe."""
+    """Computes the plans for remote Open vSwitch instances. The class is thread-safe."""
 
     def __init__(self, loop: LoopHandle, apps: Sequence[App]) -> None:
         self._loop = loop
@@ -34,21 +34,22 @@ class RemotePlanner:
     def plan(
         self, candidate: Stored, intent: Intent, *, flows: bool, impact: bool = False
     ) -> tuple[PlanView, ...]:
-        """Plans of all switches that this host's daemon manages, and of new ones that others do.
+        """Return a plan for each remote switch that this daemon manages, and for each new remote switch.
 
-        Raises Conflict where one cannot be as declared. A known one that is unreachable hinders nothing.
+        Raises Conflict if a switch cannot implement the topology. An unreachable switch causes only a warning
+        if the stored topology already contains that switch.
         """
         stored = intent.get(candidate.topology.name)
         switches = tuple(self._reached(candidate))
         before = remote_switches(stored.topology) if switches and stored is not None else {}
         return tuple(
-            self._plan(place, switch, reached, candidate, intent, flows=flows, impact=impact, known=known)
+            self._plan(place, switch, reached, candidate, intent, flows=flows, impact=impact, known=is_stored)
             for place, switch, reached in switches
-            if not (known := before.get(place) == switch) or self._manages(switch)
+            if not (is_stored := before.get(place) == switch) or self._manages(switch)
         )
 
     def plan_destroy(self, stored: Stored) -> tuple[PlanView, ...]:
-        """Plans of all switches that this host's daemon manages."""
+        """Return the plans for removing a topology from the remote switches that this daemon manages."""
         return tuple(
             _left(switch, reached, stored)
             for _, switch, reached in self._reached(stored)
@@ -76,19 +77,19 @@ class RemotePlanner:
         impact: bool,
         known: bool,
     ) -> PlanView:
-        with reached as there:
+        with reached as switch_loop:
             try:
-                ovs = there.ovs.read()
-                netlink = there.preview.read_netlink(ovs)
+                ovs = switch_loop.ovs.read()
+                netlink = switch_loop.preview.read_netlink(ovs)
                 if known:
-                    _require_sessions(switch, there, ovs)
+                    _require_sessions(switch, switch_loop, ovs)
                 refuse_conflicts(candidate, intent, netlink, ovs, place)
-                facts = there.preview.facts(ovs, netlink)
+                facts = switch_loop.preview.facts(ovs, netlink)
                 desired = compile_topology(candidate, facts, self._apps)
                 if desired.pending:
                     desired = compile_topology(candidate, provisional(desired, facts), self._apps)
-                _refuse_incapable(place, there, ovs, desired, known=known)
-                view = machine_view(there, candidate, desired, netlink, ovs, flows=flows)
+                _refuse_incapable(place, switch_loop, ovs, desired, known=known)
+                view = machine_view(switch_loop, candidate, desired, netlink, ovs, flows=flows)
                 return with_impact(intent, candidate, view, desired) if impact else view
             except (Unreachable, ApplyError) as error:
                 if known or not self._manages(switch):
@@ -97,25 +98,25 @@ class RemotePlanner:
 
 
 def _require_sessions(switch: RemoteSwitch, there: LoopHandle, ovs: ObservedOvs) -> None:
-    """Raise Unreachable at once where a session is lost: reconnects go on in the background."""
+    """Raise Unreachable if a bridge has no OpenFlow session, without waiting for the background reconnect."""
     for bridge in switch.sessions:
         if bridge in ovs.owned.bridges and not there.openflow.connected(bridge):
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
 
 
 def _left(switch: RemoteSwitch, reached: Reached, stored: Stored) -> PlanView:
-    with reached as there:
+    with reached as switch_loop:
         try:
-            ovs = there.ovs.read()
-            netlink = there.preview.read_netlink(ovs)
-            _require_sessions(switch, there, ovs)
-            return machine_view(there, stored, DesiredState(), netlink, ovs, flows=False)
+            ovs = switch_loop.ovs.read()
+            netlink = switch_loop.preview.read_netlink(ovs)
+            _require_sessions(switch, switch_loop, ovs)
+            return machine_view(switch_loop, stored, DesiredState(), netlink, ovs, flows=False)
         except (Unreachable, ApplyError) as error:
             return _away(stored, switch, error)
 
 
 def _away(stored: Stored, switch: RemoteSwitch, error: RetryableError) -> PlanView:
-    """For an unreachable switch: a warning, as its changes are unknown."""
+    """Return the plan for an unreachable switch, which only warns that the changes are unknown."""
     warning = (
         f"the changes for the remote switch of node {_some(switch)} are unknown: {error.message}; run "
         "'vswitchctl plan' again when the switch is reachable"
@@ -132,9 +133,10 @@ def _some(switch: RemoteSwitch) -> str:
 def _refuse_incapable(
     place: str, there: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
 ) -> None:
-    """Raise Conflict where a switch could not do what its flows say. Raises Unreachable, ApplyError.
+    """Raise Conflict if a remote switch lacks the required version, datapath, meters or flow support.
 
-    known: it has had flows before; those that it refuses are reported on their entities after the apply.
+    `known` is true if the stored topology already uses the switch. The flows are then not tested, and
+    rejected flows are reported after the apply. Also raises Unreachable and ApplyError.
     """
     version = re.match(r"(\d+)\.(\d+)", there.ovs.version)
     if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:
@@ -161,11 +163,11 @@ def _refuse_incapable(
 
 def _refuse_meters(bridge: str, there: LoopHandle, desired: DesiredState) -> None:
     meters = [meter for meter in desired.meters.get(bridge, {}) if not limits_packet_ins(meter)]
-    most = there.meters(bridge).most if meters else 0
-    if meters and most < max(meters):
+    max_meters = there.meters(bridge).most if meters else 0
+    if meters and max_meters < max(meters):
         raise Conflict(
             (
-                f"nodes/{bridge}: the bridge supports {most or 'no'} meters, but the rate limits "
+                f"nodes/{bridge}: the bridge supports {max_meters or 'no'} meters, but the rate limits "
                 f"require support for {max(meters)} meters"
             ),
             "remove the 'storm' limits that apply to this bridge",
@@ -173,7 +175,7 @@ def _refuse_meters(bridge: str, there: LoopHandle, desired: DesiredState) -> Non
 
 
 def _refuse_flows(bridge: str, there: LoopHandle, desired: DesiredState) -> None:
-    """Rehearses the very flows that the bridge would get."""
+    """Test a bridge's new and changed flows on the switch, and raise Conflict if any flow is rejected."""
     delta = diff(desired.flows.get(bridge, {}), there.flows(bridge).owned)
     flows = {**delta.add, **{key: value for key, (_, value) in delta.change.items()}}
     refused = there.openflow.rehearse(bridge, flows)

@@ -1,4 +1,4 @@
-"""Roll back generations that were not confirmed in time (`apply --confirm`), also after a restart."""
+"""Roll back changes from `apply --confirm` that were not confirmed in time, even after a daemon restart."""
 
 from __future__ import annotations
 
@@ -18,15 +18,20 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 LOOK_INTERVAL = 10.0
-"""Maximum seconds until rows and clock are read again.
+"""The maximum number of seconds between two checks for expired confirmations.
 
-A topology without a part on this host leads to no pass here. The clock may be set, as by NTP after a boot."""
+Polling is needed because topologies on other hosts trigger no local reconcile pass. The system clock can also
+jump, for example when NTP sets it after a boot.
+"""
 
 RETRY_INTERVAL = scaled(2.0)
-"""Seconds until a roll-back that failed is tried again."""
+"""A failed rollback is retried after this many seconds."""
 
 OTHERS_WAIT = timedelta(seconds=scaled(5.0))
-"""Time that other hosts leave to the one where the change was applied: it may be the one that is cut off."""
+"""Other hosts wait this long for the host that applied a change to roll the change back.
+
+The other hosts then perform the rollback, because the change may have disconnected that host.
+"""
 
 
 class Store(Protocol):
@@ -36,9 +41,10 @@ class Store(Protocol):
 
 
 class UnconfirmedChanges(Worker, Watcher):
-    """A `Watcher`: each change of a topology leads to a pass.
+    """A background worker that rolls back changes whose confirmation deadline has passed.
 
-    Any host may roll back: one is enough, and the database takes the first.
+    Each topology change triggers a reconcile pass, which wakes the worker. Any host may attempt the rollback,
+    and the database accepts the first attempt.
     """
 
     def __init__(
@@ -48,7 +54,10 @@ class UnconfirmedChanges(Worker, Watcher):
         roll_back: Callable[[Unconfirmed], object],
         journal: Journal,
     ) -> None:
-        """roll_back: raises NotFound or Outdated where it was settled meanwhile."""
+        """Create the worker, which calls `roll_back` for each expired change.
+
+        `roll_back` must raise NotFound or Outdated if the change has already been confirmed or replaced.
+        """
         super().__init__("unconfirmed changes", self._look)
         self._host = host
         self._store = store
@@ -58,21 +67,21 @@ class UnconfirmedChanges(Worker, Watcher):
         self._complaint = ""
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
+        """Wake the worker after each reconcile pass."""
         self.wake()
 
     def _look(self) -> float:
-        """See `Worker`."""
+        """Roll back the expired changes, and return the number of seconds until the next check."""
         waiting = frozenset(self._store.unconfirmed())
         self._settled &= waiting
-        for one in sorted(waiting - self._settled):
-            if self._left(one) <= 0:
-                self._expire(one)
-        left = [self._left(one) or RETRY_INTERVAL for one in waiting - self._settled]
-        return min([LOOK_INTERVAL, *left])
+        for change in sorted(waiting - self._settled):
+            if self._left(change) <= 0:
+                self._expire(change)
+        delays = [self._left(change) or RETRY_INTERVAL for change in waiting - self._settled]
+        return min([LOOK_INTERVAL, *delays])
 
     def _left(self, one: Unconfirmed) -> float:
-        """Seconds until this host is to roll back, 0 where it is time."""
+        """Return the seconds until this host must roll back a change, or 0 if the rollback is due."""
         until = one.until if one.host == self._host else one.until + OTHERS_WAIT
         return max(0.0, (until - datetime.now(UTC)).total_seconds())
 
@@ -80,7 +89,8 @@ class UnconfirmedChanges(Worker, Watcher):
         try:
             self._roll_back(one)
         except (NotFound, Outdated, Forbidden) as error:
-            # Settled, or another host's to do: one without a member of the database writes no topology.
+            # Either the change is no longer pending, or another host must roll it back. Only members of the
+            # database cluster may write topologies.
             self._settled |= {one}
             LOG.info(
                 (

@@ -1,4 +1,4 @@
-"""Plan for one machine: its desired against its observed state."""
+"""Build the plan for one host or remote switch by comparing its desired state with its observed state."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 
 def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[str]:
-    """What becomes of the host's own addresses, and what to do so that the host stays reachable."""
+    """Yield warnings that the host's IP addresses will move, with advice on keeping the host reachable."""
     for change in changes:
         if change.kind is not Kind.HOST_PORT:
             continue
@@ -29,8 +29,8 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
                 "during the move"
             )
             continue
-        port, found = change.desired.port, netlink.addressed.get(device)
-        addresses = sorted(found.addresses) if found is not None else []
+        port, addressed = change.desired.port, netlink.addressed.get(device)
+        addresses = sorted(addressed.addresses) if addressed is not None else []
         move = (
             f"{change.owner.entity}: this change will move the host's IP addresses and routes from device "
             f"'{device}' to port '{port}'. The host's connections will pause during the move"
@@ -57,9 +57,10 @@ def machine_view(
     warnings: tuple[str, ...] = (),
     vms: VmFacts | None = None,
 ) -> PlanView:
-    """loop: that of the machine. flows: each of them, too. vms: None where there are none.
+    """Return the changes to devices, meters and flows on the host or remote switch that `loop` manages.
 
-    Raises Unreachable.
+    If `flows` is true, the plan lists every changed flow. `vms` is None if there are no VMs, as on a remote
+    switch. Raises Unreachable.
     """
     name = stored.topology.name
     wiring = loop.preview.diff_devices(desired, netlink, ovs)
@@ -71,14 +72,18 @@ def machine_view(
     views = [change_view(change, stored.sources) for change in changes]
     counts = []
     foreign = [f"{f.kind} {f.name}" for f in ovs.foreign]
-    mine = {bridge for bridge, spec in ovs.owned.bridges.items() if spec.owner.topology == name}
-    wanted = {bridge for bridge in desired.flows if desired.ovs.bridges[bridge].owner.topology == name}
-    for bridge in sorted(mine | wanted):
-        meters = loop.meters(bridge) if bridge in mine else None
+    existing_bridges = {bridge for bridge, spec in ovs.owned.bridges.items() if spec.owner.topology == name}
+    desired_bridges = {
+        bridge for bridge in desired.flows if desired.ovs.bridges[bridge].owner.topology == name
+    }
+    for bridge in sorted(existing_bridges | desired_bridges):
+        meters = loop.meters(bridge) if bridge in existing_bridges else None
         declared = desired.meters.get(bridge, {})
         change = diff(supported_meters(declared, meters.most), meters.owned) if meters else diff(declared, {})
         views.extend(meter_changes(bridge, change, desired.meter_owners, stored))
-        foreign += [f"meter {bridge}:{one}" for one in (meters.foreign if meters is not None else ())]
+        foreign += [
+            f"meter {bridge}:{meter_id}" for meter_id in (meters.foreign if meters is not None else ())
+        ]
         observed = loop.flows(bridge).owned if bridge in ovs.owned.bridges else None
         delta = loop.preview.diff_flows(bridge, desired.flows.get(bridge), observed)
         if delta:

@@ -1,4 +1,4 @@
-"""Tell the user what the running VMs need when a plan changes the MTU of their network."""
+"""Warn the user if a plan changes the MTU of a running VM, and explain how to update the VM."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Virtual machines that would lose protection by their libvirt XML, or were renamed. Pure."""
+"""Detect VMs that would lose a network or a protection set in their libvirt XML, or that were renamed."""
 
 from __future__ import annotations
 
@@ -12,23 +12,27 @@ from vswitchctl.model.topology import Topology, Vm
 
 
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
-    """Raise Conflict where a NIC would lose its protection, and nothing declared takes its place.
+    """Raise Conflict if a NIC would lose a libvirt protection that the topology does not replace.
 
-    here: what of the topology is on this host. known: as it is stored. An interface that is linked there
-    already has lost it, or came by it later: that is worth a warning, and no reason to refuse other changes.
+    `here` is the part of the new topology on this host, and `known` is the stored topology. An interface that
+    the stored topology already connects causes only a warning, so that it does not block unrelated changes.
     """
-    found = list(unprotected(here, vms))
-    linked = {end for link in known.links for end in link.ends} if found and known is not None else set()
-    new = [(end, lost) for end, lost in found if end not in linked]
-    if new:
-        problems = [f"interfaces/{end}: {lost.what}" for end, lost in new[:4]]
-        if len(new) > 4:
-            problems.append(f"Number of similar problems that are not listed: {len(new) - 4}")
-        raise Conflict(". ".join(problems), join_sentences(lost.remedy for _, lost in new[:4]))
+    unprotected_nics = list(unprotected(here, vms))
+    linked = (
+        {end for link in known.links for end in link.ends}
+        if unprotected_nics and known is not None
+        else set()
+    )
+    newly_unprotected = [(end, lost) for end, lost in unprotected_nics if end not in linked]
+    if newly_unprotected:
+        problems = [f"interfaces/{end}: {lost.what}" for end, lost in newly_unprotected[:4]]
+        if len(newly_unprotected) > 4:
+            problems.append(f"Number of similar problems that are not listed: {len(newly_unprotected) - 4}")
+        raise Conflict(". ".join(problems), join_sentences(lost.remedy for _, lost in newly_unprotected[:4]))
 
 
 def machine_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
-    """For a plan: interfaces that have lost their protection, and renamed domains."""
+    """Yield warnings about interfaces that have lost a libvirt protection, and about renamed VMs."""
     for end, lost in unprotected(here, vms):
         yield f"interfaces/{end}: {lost.what}; {lost.remedy}"
     for name, node in here.nodes.items() if vms.names else ():
@@ -41,17 +45,22 @@ def machine_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
 def lost_members(
     stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
 ) -> Iterator[str]:
-    """Yield a plan's warning for each VM that joined a network by its name and would lose that network.
+    """Yield a warning for each VM that joined a network through libvirt and would be disconnected.
 
     `after` is None if the topology is destroyed. `refused` contains the reason for each VM that the new
     topology refuses.
     """
-    if stored is None or stored.document is None:  # it has no members
+    # `document` is None if no VM has joined the topology through libvirt.
+    if stored is None or stored.document is None:
         return
     nodes = () if after is None else after.nodes.values()
-    left = {mac for node in nodes if isinstance(node, Vm) for mac in node.nics}
+    remaining_macs = {mac for node in nodes if isinstance(node, Vm) for mac in node.nics}
     for name, node in stored.topology.nodes.items():
-        if isinstance(node, Vm) and name not in stored.declared.nodes and not left.issuperset(node.nics):
+        if (
+            isinstance(node, Vm)
+            and name not in stored.declared.nodes
+            and not remaining_macs.issuperset(node.nics)
+        ):
             warning = (
                 f"nodes/{name}: {node.description} will be disconnected from a network, although its "
                 "libvirt XML still specifies that network"
@@ -61,9 +70,10 @@ def lost_members(
 
 
 def limits_left_off(released: Collection[str], vms: VmFacts) -> Iterator[str]:
-    """Guests with a limit of <outbound> that is not restored with their TAP. released: these TAPs.
+    """Yield a warning for each VM whose libvirt <outbound> limit is missing after its TAP is released.
 
-    libvirt sets it when the guest starts, and Open vSwitch has removed it from the device.
+    `released` contains the TAP devices that leave the switch. libvirt sets the limit only when the VM starts,
+    and Open vSwitch has since removed the limit from the device.
     """
     limited = {vif.device: (key, vif.outbound) for key, vif in vms.vifs.items() if vif.outbound}
     for device in sorted(limited.keys() & set(released)):

@@ -1,4 +1,4 @@
-"""Store changes of topologies: apply, confirm, rollback, single ACLs and groups, destroy."""
+"""Apply, confirm, roll back and destroy topologies, and change single nodes, ACLs and groups."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ from vswitchctl.topology.change_set import (
 
 
 class TopologyWriter:
-    """Thread-safe. Each change is an operation, which follows what the hosts make of it."""
+    """Stores topology changes, and returns operations that track their progress on the hosts.
+
+    The class is thread-safe.
+    """
 
     def __init__(
         self,
@@ -48,30 +51,31 @@ class TopologyWriter:
         expected_generation: int | None = None,
         confirm: int | None = None,
     ) -> OperationView:
-        """Store the document and start to make the host match it; returns at once.
+        """Store a topology document, and return without waiting for the hosts to configure it.
 
-        confirm: seconds until that is rolled back, unless `confirm` is called.
-        expected_generation: the stored generation the caller planned against (0: none was stored).
-        Raises Outdated where another generation is stored by now, Conflict where a device is foreign or of
-        another topology.
+        `confirm` is the number of seconds after which the change is rolled back unless it is confirmed.
+        `expected_generation` is the generation on which the caller's plan was based, or 0 for a new topology.
+
+        Raises Outdated if a different generation is stored. Raises Conflict if a device belongs to another
+        topology or to other software.
         """
         self._planner.check(document)
         before = self._store.read().get(document.topology.name)
-        waiting = {one.topology for one in self._store.unconfirmed()}
-        begun = self._write("apply", document, expected_generation=expected_generation, confirm=confirm)
-        is_new = before is None or before.generation != begun.generation
-        if confirm is not None and (is_new or begun.topology in waiting):
+        waiting = {change.topology for change in self._store.unconfirmed()}
+        operation = self._write("apply", document, expected_generation=expected_generation, confirm=confirm)
+        is_new = before is None or before.generation != operation.generation
+        if confirm is not None and (is_new or operation.topology in waiting):
             message = (
-                f"generation {begun.generation} of topology {begun.topology} will be rolled back in "
+                f"generation {operation.generation} of topology {operation.topology} will be rolled back in "
                 f"{counted(confirm, 'second')} unless you confirm it"
             )
-            self._tell(EventKind.CONFIRMATION_AWAITED, begun.topology, begun.generation, message)
-        return begun
+            self._tell(EventKind.CONFIRMATION_AWAITED, operation.topology, operation.generation, message)
+        return operation
 
     def _write(
         self, kind: Literal["apply", "rollback"], document: TopologyDocument, **how: Any
     ) -> OperationView:
-        """how: see `IntentDatabase.write`."""
+        """Store a document and start tracking the operation. `how` has options for `IntentDatabase.write`."""
         since = self._operations.moment()
         stored = self._store.write(document.topology, document.sources, exact=document.exact, **how)
         return self._operations.begin(kind, stored, since)
@@ -80,14 +84,17 @@ class TopologyWriter:
         self._journal.record(NewEvent(kind, message, topology, "", {"generation": generation}))
 
     def confirm(self, topology: str) -> GenerationView:
-        """Keep the generation that awaits its confirmation. Raises NotFound where none does."""
+        """Confirm a topology's pending change. Raises NotFound if no change awaits confirmation."""
         generation = self._store.confirm(topology).generation
         message = f"generation {generation} of topology {topology} is confirmed"
         self._tell(EventKind.CONFIRMATION_GIVEN, topology, generation, message)
-        return next(one for one in self._inventory.history(topology) if one.generation == generation)
+        return next(entry for entry in self._inventory.history(topology) if entry.generation == generation)
 
     def roll_back_unconfirmed(self, waiting: Unconfirmed) -> OperationView:
-        """Undo a change that was not confirmed in time. Raises NotFound, Outdated where it is settled."""
+        """Undo a change that was not confirmed in time.
+
+        Raises NotFound or Outdated if the change has already been confirmed or replaced.
+        """
         name, expected = waiting.topology, waiting.generation
         if not waiting.back:
             return self.destroy(name, expected_generation=expected, unconfirmed=True)
@@ -99,7 +106,10 @@ class TopologyWriter:
     def rollback(
         self, topology: str, generation: int, *, expected_generation: int | None = None
     ) -> OperationView:
-        """Store the document of a generation as a new one; else as `apply`. Raises NotFound, too."""
+        """Apply the document of an earlier generation as a new generation.
+
+        Raises NotFound if the history lacks that generation. Also raises the errors of `apply`.
+        """
         document = self._inventory.past(topology, generation)
         self._planner.check(document)
         expected = expected_generation
@@ -108,9 +118,10 @@ class TopologyWriter:
     def change_policy(
         self, topology: str, change: PolicyChange, *, expected_generation: int | None = None
     ) -> OperationView:
-        """Put one ACL or group in place, or remove it, at the cost of that alone; else as `apply`.
+        """Add, replace or remove one ACL or group without rewriting the rest of the topology.
 
-        Raises InvalidTopology where the topology would not be valid with it, NotFound, Outdated.
+        The method does not wait for the hosts. Raises InvalidTopology if the change would make the topology
+        invalid. Also raises NotFound and Outdated.
         """
         refuse_new_entity_keys(change.value, lambda: self._store.read().get(topology), self._store.hosts)
         request = EntityWrite(
@@ -131,11 +142,13 @@ class TopologyWriter:
         expected_generation: int | None = None,
         create: bool = False,
     ) -> OperationView:
-        """Put one node with its links in place, or remove it; else as `apply`.
+        """Add, replace or remove one node and its links, without waiting for the hosts.
 
-        It alone is validated and written; the hosts compile the whole topology.
-        source: 'file:line' of the node. create: raise Outdated where it is there already.
-        Raises InvalidTopology where the topology would not be valid with it, NotFound, Outdated.
+        Only the node is validated and written, but the hosts compile the whole topology. `source` is the
+        'file:line' of the node. If `create` is true, the method raises Outdated if the node exists.
+
+        Raises InvalidTopology if the change would make the topology invalid. Also raises NotFound and
+        Outdated.
         """
         if document is not None:
             self._planner.check_node(topology, name, document)
@@ -153,9 +166,9 @@ class TopologyWriter:
     def destroy(
         self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False
     ) -> OperationView:
-        """Remove the document and start to remove what it made; returns at once.
+        """Delete a topology, and return without waiting for the hosts to remove its resources.
 
-        Raises NotFound, Outdated. unconfirmed: see `IntentDatabase.write`.
+        `unconfirmed` marks the automatic rollback of an unconfirmed change. Raises NotFound and Outdated.
         """
         stored = find(self._store.read(), name)
         since = self._operations.moment()

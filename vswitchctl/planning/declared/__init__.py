@@ -1,1 +1,1 @@
-"""A plan in the terms of the topology file: changed objects, changed addresses and affected traffic."""
+"""Describe a plan in terms of the topology file: changed objects, addresses and traffic."""

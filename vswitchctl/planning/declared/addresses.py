@@ -1,4 +1,4 @@
-"""The interfaces that get other addresses, including VMs that joined a network by its name. Pure."""
+"""Find the interfaces whose IP addresses a plan changes, including VMs that joined through libvirt."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from vswitchctl.topology.queries.dhcp import lease_time_of
 
 
 def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]:
-    """Return the members with the addresses that their hosts will choose once `topology` is stored.
+    """Predict the IP addresses that NICs which joined through libvirt will have in the new topology.
 
-    The hosts choose in the same way in `intent/member_rows.py`. If several hosts want the same free address,
-    the host that writes first gets it, and the result can then differ from this prediction.
+    The hosts use the same algorithm in `intent/member_rows.py`. If several hosts want the same free address,
+    the host that writes first gets the address. The result can then differ from this prediction.
     """
     if not stored.members or shares_layout(sharing(topology, stored.declared), stored.declared):
         return stored.members
@@ -52,7 +52,10 @@ def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]
 
 
 def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
-    """Yield the interfaces whose addresses differ between two topologies, which include their members."""
+    """Yield the interfaces whose IP addresses differ between two topologies.
+
+    Both topologies must include the VMs that joined through libvirt.
+    """
     if old.nodes is new.nodes:
         return
     # A VM's node gets another name if the file starts or stops declaring the VM. Its NICs stay the same.

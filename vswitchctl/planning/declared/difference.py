@@ -1,7 +1,7 @@
-"""The difference between two topology documents, object by object. Pure.
+"""Compare two topology documents object by object.
 
-The comparison follows the fields of the document's model. A field that this module does not name is compared
-as a value of its object, so a new key of the topology file appears in plans without any change here.
+The comparison iterates over the fields of the topology model. Fields without special handling are compared as
+plain values, so a new key of the topology file appears in plans without any change to this module.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ SECTION_KINDS: Final = {
 }
 
 PART_KEYS: Final = ("interfaces", "portgroups", "routes", "floating", "forwards")
-"""The keys of an object whose items are listed as changes of their own."""
+"""A plan lists each item under these keys, such as an interface or a route, as a separate change."""
 
 COSMETIC_KEYS: Final = frozenset({"description", "labels", "expect", "standalone"})
-"""The keys that have no effect on the network."""
+"""Changing these keys of the topology file has no effect on the network."""
 
 
 class Declaration(NamedTuple):
@@ -45,7 +45,10 @@ class Declaration(NamedTuple):
 
 
 class _Subject(NamedTuple):
-    """The object that a change is about. `path` is its key in the sources, if that is not the entity."""
+    """Identifies the object that a change affects.
+
+    `path` is the key for looking up the object's source location, if that key differs from `entity`.
+    """
 
     kind: str
     name: str
@@ -54,7 +57,10 @@ class _Subject(NamedTuple):
 
 
 def declared_changes(old: Declaration | None, new: Declaration | None) -> tuple[DeclaredChange, ...]:
-    """Return what differs between two documents. `old` is None for a first apply, and `new` for a destroy."""
+    """Return the differences between two topology documents.
+
+    `old` is None for the first apply, and `new` is None for a destroy.
+    """
     return tuple(_Comparison(old, new).changes())
 
 
@@ -91,16 +97,18 @@ class _Comparison:
         model = new or old
         kind = model.kind if section == "nodes" else SECTION_KINDS[section]
         entity = f"{section}/{name}"
-        stays = old is not None and new is not None
+        is_in_both = old is not None and new is not None
         # An added or removed node is a single change that includes its interfaces and routes.
-        parts = [key for key in PART_KEYS if key in model.__dict__] if stays or section != "nodes" else []
+        parts = (
+            [key for key in PART_KEYS if key in model.__dict__] if is_in_both or section != "nodes" else []
+        )
         subject = _Subject(kind, name, entity)
         yield from self._object(subject, old, new, {"kind", *parts}, self._interface_order(old, new))
         for key in parts:
             yield from self._parts(subject, key, old, new)
 
     def _parts(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
-        """Yield the changes of the items that an object has under one of the PART_KEYS."""
+        """Yield the changes to the items under one key of an object, such as its interfaces or routes."""
         name, entity = owner.name, owner.entity
         if key == "interfaces":
             for part, old_part, new_part in _differing(old, new, key):
@@ -184,7 +192,7 @@ class _Comparison:
         skipped: Collection[str] = (),
         more_fields: Sequence[FieldChange] = (),
     ) -> Iterator[DeclaredChange]:
-        """Yield the change of an object's own keys, if there is any."""
+        """Yield a change if an object was added, removed or modified, ignoring the `skipped` keys."""
         if old is not None and new is not None:
             if fields := [*field_changes(old, new, skipped), *more_fields]:
                 yield self._change(subject, old, new, fields)
@@ -199,16 +207,16 @@ class _Comparison:
         self, subject: _Subject, old: object, new: object, fields: Sequence[FieldChange], context: str = ""
     ) -> DeclaredChange:
         sources = self._old_sources if new is None else self._new_sources
-        stays = old is not None and new is not None
+        is_in_both = old is not None and new is not None
         return DeclaredChange(
-            action="change" if stays else "add" if old is None else "remove",
+            action="change" if is_in_both else "add" if old is None else "remove",
             kind=subject.kind,
             name=subject.name,
             entity=subject.entity,
             source=sources.get(subject.path) or sources.get(subject.entity) or None,
             fields=tuple(fields),
             context=context,
-            cosmetic=stays and all(_is_cosmetic(field, old, new) for field in fields),
+            cosmetic=is_in_both and all(_is_cosmetic(field, old, new) for field in fields),
         )
 
 
@@ -221,12 +229,15 @@ _LISTS: Final[Mapping[str, tuple[str, Callable[[Any], str], Collection[str], str
     "routes": ("route", lambda route: str(route.to), {"to"}, ""),
     "forwards": ("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
 }
-"""Each value describes the items of one list. It contains their kind, a function that returns an item's name,
-the keys that this name includes, and the prefix of the item's key in the sources."""
+"""Describes how a plan shows the items of the lists `routes` and `forwards`.
+
+Each tuple contains the kind of item, a function that names an item, the keys that the name already shows, and
+the path prefix for looking up the item's source location.
+"""
 
 
 def _differing(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
-    """Yield the name, old item and new item of each entry that differs between the mappings of `key`."""
+    """Compare the dictionary attribute `key` of two objects, and yield (name, old, new) for each change."""
     old_items, new_items = getattr(old, key, {}), getattr(new, key, {})
     if old_items is new_items:
         return
@@ -256,5 +267,6 @@ def _follows_from_interface(link: Link) -> bool:
 
 def _is_cosmetic(field: FieldChange, old: object, new: object) -> bool:
     if field.key == "ip" and isinstance(old, Interface) and isinstance(new, Interface):
-        return old.ip == new.ip  # The file names the address that `auto` had chosen, or the reverse.
+        # Switching between `auto` and an explicit address has no effect if the address stays the same.
+        return old.ip == new.ip
     return field.key.partition(".")[0] in COSMETIC_KEYS

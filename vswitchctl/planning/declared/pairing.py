@@ -1,4 +1,4 @@
-"""Decide which item of an old list corresponds to which item of a new list. Pure."""
+"""Decide which item of an old list corresponds to which item of a new list."""
 
 from __future__ import annotations
 
@@ -15,14 +15,17 @@ Pair = tuple[int | None, int | None]
 """The index of an item in the old list and in the new list. An index is None if that list lacks the item."""
 
 MAX_EDITED_KEYS: Final = 2
-"""If more keys differ between two rules, one rule was removed and another rule was added."""
+"""If two ACL rules differ in more keys than this limit, a plan shows a removal and an addition."""
 
 MAX_EDIT_DISTANCE: Final = 10
 """The search for the edited version of an old rule examines at most this many new rules."""
 
 
 def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[Any], str]) -> list[Pair]:
-    """Return the items that differ between two lists without order. Items with the same name are paired."""
+    """Return (old index, new index) for the items that differ between two unordered lists.
+
+    An old item and a new item form a pair if they have the same name.
+    """
     old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
     changed: list[Pair] = []
     # Most unchanged items are the same objects (topology/object_reuse.py), and comparing their ids is cheap.
@@ -74,7 +77,7 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
 
 
 def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tuple[range, range]:
-    """Return the indexes that remain without the equal rules at the start and at the end of both lists."""
+    """Return the index ranges of both lists that remain after removing their common prefix and suffix."""
     shorter = min(len(old), len(new))
     start = next((index for index in range(shorter) if old[index] != new[index]), shorter)
     end = next((index for index in range(shorter - start) if old[~index] != new[~index]), shorter - start)
@@ -82,7 +85,7 @@ def _differing_middle(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> tup
 
 
 def _match(old: dict[int, Hashable], new: dict[int, Hashable]) -> dict[int, int]:
-    """Return the old index for each new index with the same identity. Each old index is used once."""
+    """Map each index in `new` to an index in `old` that has an equal value. No old index is used twice."""
     indexes = defaultdict[Hashable, deque[int]](deque)
     for index, identity in old.items():
         indexes[identity].append(index)

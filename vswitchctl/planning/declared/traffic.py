@@ -1,6 +1,7 @@
-"""A summary of the traffic that a change allows or stops, with protocols and ports. Pure.
+"""Summarize the traffic that a change allows or blocks, with its protocols and ports.
 
-Every plan includes this summary, so its cost is bounded unless the caller asks for the impact.
+Every plan includes this summary. Large topologies are therefore skipped unless the caller requests an impact
+analysis.
 """
 
 from __future__ import annotations
@@ -23,24 +24,33 @@ from vswitchctl.topology.queries.traffic_classes import Traffic
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400
-"""The limit for the ACL rules and their ports together. Finding the kinds of traffic is quadratic in them."""
+"""The traffic summary is skipped above this total number of ACL rules and their ports.
+
+The time to classify the traffic grows quadratically with that number.
+"""
 
 MAX_OTHER_ITEMS: Final = 2_000
-"""The limit for the links, networks, addresses, group members, routes and NAT entries together."""
+"""The traffic summary is skipped above this total number of other items in a topology.
+
+The total includes links, networks, addresses, group members, routes and NAT entries.
+"""
 
 MAX_VERDICTS: Final = 20_000
-"""The limit for the pairs of endpoint classes, multiplied by the kinds of traffic."""
+"""The traffic summary is skipped if it needs more reachability checks than this limit.
+
+Each pair of endpoint classes needs one check for each kind of traffic.
+"""
 
 OUTSIDE: Final = "outside"
 
 _NatPath = tuple[bool, str, str, str]
-"""Whether the path is inbound, the endpoint, its outside address, and the service of a port forward."""
+"""A path through NAT is the tuple (is inbound, endpoint, outside address, forwarded service)."""
 
 
 def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[TrafficChange, ...] | None:
-    """Return the traffic that is lost, then the traffic that is gained.
+    """Return the traffic that a change blocks, followed by the traffic that the change allows.
 
-    If `bounded` is set and the topologies exceed this module's limits, return None.
+    Return None if `bounded` is set and the topologies exceed this module's size limits.
     """
     if bounded and (_is_large(old) or _is_large(new)):
         return None
@@ -146,7 +156,7 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
 
 
 def _merged(changes: Iterable[TrafficChange]) -> Iterable[TrafficChange]:
-    """Merge the changes of the same traffic between the same networks, and add up their pairs."""
+    """Merge the changes to the same traffic between the same networks, and sum their endpoint pair counts."""
     merged: dict[object, TrafficChange] = {}
     for change in changes:
         key = change.gained, change.traffic, change.networks, change.nat_address

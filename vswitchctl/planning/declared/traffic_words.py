@@ -1,4 +1,4 @@
-"""Divide all traffic into kinds, and describe a set of kinds by its protocols and ports. Pure."""
+"""Classify traffic by protocol and port, and describe sets of traffic classes in words."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ from vswitchctl.topology.queries.traffic_classes import PORT_MAX, WITH_PORTS, Sp
 
 OTHER_PROTOCOLS: Final = "other protocols"
 UNNAMED_PROTOCOL: Final = -1
-"""The protocol number that stands for all protocols that no rule names."""
+"""This placeholder protocol number represents all IP protocols that no ACL rule mentions."""
 
 ALL_PORTS: Final[Span] = (0, PORT_MAX)
 
 
 def all_kinds_of_traffic(old: Topology, new: Topology) -> tuple[Traffic, ...]:
-    """Return the kinds that the rules distinguish, and one kind for all IP protocols that no rule names."""
+    """Return the traffic classes that the ACL rules distinguish, plus classes for all other IP protocols."""
     kinds = kinds_of_traffic(old, new)
     versions = sorted({kind.version for kind in kinds} - {0})
     return (*kinds, *(Traffic(OTHER_PROTOCOLS, version, UNNAMED_PROTOCOL) for version in versions))
 
 
 def traffic_words(chosen: Collection[Traffic], kinds: Sequence[Traffic], versions: Collection[int]) -> str:
-    """Describe some of the kinds, for example as 'icmp, tcp 80,443' or 'all traffic except tcp 5432'.
+    """Describe the `chosen` traffic, for example as 'icmp, tcp 80,443' or 'all traffic except tcp 5432'.
 
-    The IP version is named if the description does not apply to all `versions`.
+    The description names the IP version if it does not apply to all `versions`.
     """
     words = {
         version: _version_words([kind for kind in kinds if kind.version == version], chosen)

@@ -1,4 +1,4 @@
-"""The names of the form `NETWORK/DOMAIN` that match no VM yet. Pure."""
+"""Find the references of the form `NETWORK/DOMAIN` that do not match any VM yet."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator
 
 
 def _texts_at(document: Topology, path: str) -> Sequence[str]:
-    """Return the names of endpoints in an entity that uses a VM's name, without port numbers."""
+    """Return the endpoint references in the group, ACL rule or NAT entry at `path`, without port numbers."""
     section, name, *place = path.split("/")
     if section == "groups":
         return document.groups[name].members

@@ -1,4 +1,4 @@
-"""Compare the values of a topology document, and write them as a topology file does. Pure."""
+"""Compare the values of a topology document, and format them as they appear in a topology file."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ UNORDERED_KEYS: Final = frozenset(
         "range", "reachable", "reserved", "routes", "subnets", "to",
     }
 )  # fmt: skip
-"""The keys of lists whose order has no meaning. A new order of any other list is a change."""
+"""The order of the lists under these keys does not matter. Reordering any other list is a change."""
 
 MAX_LIST_ITEMS: Final = 8
 """If an unordered list is longer than this, a change shows only the items that are added and removed."""
@@ -45,7 +45,7 @@ _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9_.:/-]+")
 
 
 def meaning(value: Any, key: str = "") -> Hashable:
-    """Return a form of the value of `key` that is equal for all spellings of that value."""
+    """Normalize the value of `key`, so that different spellings of the same value compare equal."""
     if isinstance(value, RateBothWays | BurstBothWays):
         return tuple(text and burst_bits(text) for _, text in value)
     if isinstance(value, BaseModel):
@@ -80,7 +80,7 @@ def written(value: Any) -> str:
 
 
 def _written_object(model: BaseModel) -> str:
-    """Write an object in its short form, if it has one."""
+    """Format a model object as YAML, using the topology file's short form if the object has one."""
     if isinstance(model, Peer) and (model.cidr or not model.named):
         return model.cidr or "any"
     if isinstance(model, BothWays) and model.way(True) == model.way(False):
@@ -90,7 +90,7 @@ def _written_object(model: BaseModel) -> str:
 
 
 def written_keys(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, str]:
-    """Return the written values of an object's keys, except the skipped keys and those with default value."""
+    """Format each field of a model object as YAML, omitting `skipped` fields and default values."""
     defaults = _defaults(type(model))
     keys = {
         key: written(value)
@@ -138,14 +138,14 @@ def _is_long_list(old: Any, new: Any) -> bool:
 
 
 def _written_difference(items: tuple[Any, ...], others: tuple[Any, ...]) -> str:
-    """Write the items that the other list lacks, and count the remaining items."""
+    """Format the `items` that are not in `others`, followed by the number of unchanged items."""
     texts = list((Counter(map(written, items)) - Counter(map(written, others))).elements())
     unchanged = len(items) - len(texts)
     return f"[{', '.join([*texts, f'({unchanged} unchanged)'] if unchanged else texts)}]"
 
 
 def _written_addresses(interface: Interface) -> str:
-    """Write `ip`. The addresses that were chosen for `auto` follow in parentheses."""
+    """Format the IP addresses of an interface. Automatically assigned addresses appear as 'auto (...)'."""
     if interface.chosen is None:
         return written(interface.ip)
     automatic = f"auto ({', '.join(interface.chosen)})" if interface.chosen else "auto"

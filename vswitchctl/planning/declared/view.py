@@ -1,4 +1,4 @@
-"""Assemble the part of a plan that describes the change in the terms of the topology file. Pure."""
+"""Assemble the part of a plan that describes the change in terms of the topology file."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from vswitchctl.planning.declared.unmatched_names import unmatched_names
 
 
 def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = False) -> DeclaredPlan:
-    """Compare the stored topology with its successor. `old` is None for a first apply, `new` for a destroy.
+    """Compare the stored topology with the proposed topology.
 
-    If `impact` is set, the affected traffic is computed however large the topology is.
+    `old` is None for the first apply, and `new` is None for a destroy. If `impact` is set, the affected
+    traffic is computed regardless of the topology's size.
     """
     changes = declared_changes(_declaration(old), _declaration(new))
     unmatched = () if new is None else tuple(unmatched_names(new))
