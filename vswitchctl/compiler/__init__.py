@@ -1,1 +1,1 @@
-"""Compiler from intent and facts to the desired state. Pure."""
+"""The compiler, which calculates a host's desired state from the topologies and the facts about the host."""

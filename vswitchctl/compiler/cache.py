@@ -87,7 +87,10 @@ class Items:
         return result
 
     def get_group(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
-        """Work like `get`, but pass the group's own `Items` to the function as its first argument."""
+        """Return a cached result as `get` does, for a function that caches items of its own.
+
+        The function receives a nested `Items` cache as its first argument.
+        """
         entry = self._previous.get(key)
         if entry is None or entry[0] is not function or entry[1] != arguments:
             refuse_hidden_inputs(function)

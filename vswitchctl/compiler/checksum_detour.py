@@ -1,9 +1,11 @@
-"""A guest's way into the userspace datapath by a veth pair, where the kernel completes its checksums. Pure.
+"""Connect a VM to the userspace datapath through a veth pair, so that the kernel completes checksums.
 
-A guest with a virtio NIC leaves TCP and UDP checksums, and the segmentation of TCP, to the host. Open vSwitch
-in userspace reads frames from the TAP by a packet socket, before the kernel has done either. So the TAP is in
-a Linux bridge of its own, with one end of a pair that has no transmit offload, and the other end is the port.
-That bridge learns no MAC address, since a machine that migrates is heard from both sides.
+A VM with a virtio NIC leaves TCP and UDP checksums and TCP segmentation to the host. The userspace datapath
+reads frames from the TAP device with a packet socket, before the kernel has done this work.
+
+The TAP device is therefore attached to a dedicated Linux bridge, together with one end of a veth pair. That
+end has no transmit offload. The other end is the Open vSwitch port. The Linux bridge does not learn MAC
+addresses, because the frames of a migrating VM arrive on both of its ports.
 """
 
 from __future__ import annotations
@@ -17,7 +19,10 @@ from vswitchctl.model.topology import device_name
 
 @dataclass(frozen=True, slots=True)
 class Detour:
-    """port: the device that is a port of Open vSwitch. bridge: the name of the Linux bridge."""
+    """The Linux bridge and the veth pair between a VM's TAP device and Open vSwitch.
+
+    `port` is the veth device that becomes the Open vSwitch port. `bridge` is the name of the Linux bridge.
+    """
 
     port: str
     bridge: str
@@ -26,18 +31,24 @@ class Detour:
 
 
 def detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -> Detour:
-    """The devices between the TAP of the NIC `end` and the Open vSwitch bridge. owner: their link."""
-    port, inner, between = (
+    """Return the devices that connect the TAP device of the NIC `end` to an Open vSwitch bridge.
+
+    `owner` is the topology link to which the devices belong.
+    """
+    port, inner, linux_bridge = (
         device_name(topology, end, f"{bridge} {part}") for part in ("port", "inner", "between")
     )
-    ends = VethEnd(ROOT, port, mtu), VethEnd(ROOT, inner, mtu, master=between, tx_checksum=False)
-    first, second = sorted(ends, key=lambda one: one.name)
-    return Detour(port, between, LinuxBridgeSpec(owner, mtu, learning=False), VethSpec(owner, first, second))
+    ends = VethEnd(ROOT, port, mtu), VethEnd(ROOT, inner, mtu, master=linux_bridge, tx_checksum=False)
+    first, second = sorted(ends, key=lambda veth_end: veth_end.name)
+    return Detour(
+        port, linux_bridge, LinuxBridgeSpec(owner, mtu, learning=False), VethSpec(owner, first, second)
+    )
 
 
 def needs_detour(vif: Vif) -> bool:
-    """Whether a NIC on the userspace datapath gets one.
+    """Check whether a NIC on the userspace datapath needs a veth pair to complete its checksums.
 
-    Not one that libvirtd puts back into a Linux bridge with others, which is kept apart there by its group.
+    A NIC gets no veth pair if libvirtd would put its TAP device back into a Linux bridge with other VMs. In
+    such a bridge, the TAP device is isolated by its group.
     """
     return vif.host_checksum and vif.alone and not vif.ovs_bridge

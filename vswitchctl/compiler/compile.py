@@ -55,26 +55,30 @@ State = TypeVar("State", NetlinkState, OvsState)
 def compile_topology(
     stored: Stored, facts: Facts, apps: Sequence[App], beside: Iterable[TunnelEnds] = ()
 ) -> DesiredState:
-    """Compile one topology's part of the host. Ports without an ofport have no flows yet, and are `pending`.
+    """Compile the desired state of one topology on this host.
 
-    beside: what the tunnels of other topologies need, for they share the underlay.
+    A port without an OpenFlow port number has no flows yet, and is reported as pending. `beside` contains the
+    tunnel requirements of the other topologies, because all topologies share the underlay.
     """
     return Compiler(apps).compile({stored.topology.name: stored}, facts, beside)
 
 
 def compile_meters(switch: Switch, apps: Sequence[App]) -> tuple[Meter, ...]:
-    """The meters that the flows of one bridge use. Raises InternalError where two have the same id."""
-    found = tuple(meter for app in apps if isinstance(app, MeterApp) for meter in app.meters(switch))
-    if len({meter.id for meter in found}) != len(found):
+    """Return the meters that the flows of a bridge use. Raise InternalError if two meters share an ID."""
+    meters = tuple(meter for app in apps if isinstance(app, MeterApp) for meter in app.meters(switch))
+    if len({meter.id for meter in meters}) != len(meters):
         raise InternalError(f"two meters of bridge '{switch.name}' have the same ID")
-    return found
+    return meters
 
 
 def provisional(desired: DesiredState, facts: Facts) -> Facts:
-    """Facts with made-up numbers for ports that do not exist yet. For plans only."""
+    """Return the facts with placeholder OpenFlow numbers for the ports that do not exist yet.
+
+    Use the result only to preview a change, and never to configure a switch.
+    """
     missing = (key for key in desired.ovs.ports if key not in facts.ofports)
-    made_up: dict[PortKey, int] = {key: 0xE000 + index for index, key in enumerate(missing)}
-    return replace(facts, ofports={**facts.ofports, **made_up})
+    placeholders: dict[PortKey, int] = {key: 0xE000 + index for index, key in enumerate(missing)}
+    return replace(facts, ofports={**facts.ofports, **placeholders})
 
 
 @step(switches_for_meters, APPS)
@@ -123,7 +127,7 @@ class TopologyCompiler:
         self._flows: dict[str, FlowCompiler] = {}
 
     def evaluate(self, value: Value[T], stored: Stored, facts: Facts) -> T:
-        """Return the result of one step. A later `compile` reuses the work."""
+        """Return the result of one compile step. A later call of `compile` reuses the cached result."""
         layout, policy = self._split(stored.topology)
         self._cache.set(LAYOUT, layout)
         self._cache.set(POLICY, policy)
@@ -140,8 +144,9 @@ class TopologyCompiler:
         for value, result in host_results:
             cache.set(value, result)
         wiring = self.evaluate(host_wiring, stored, facts)
-        # `placement` caches only its latest result. Compile the devices before the switches, so that the
-        # result for the whole layout stays cached, and not the result for this host's part.
+        # The function `placement` caches only its latest result. The devices need the placement of this
+        # host's nodes, and the switches need the placement of all nodes. Compile the switches last, so that
+        # the placement of all nodes stays cached.
         ovs = cache.get(ovs_state)
         switches = cache.get(switches_for_flows)
         meters, meter_owners = cache.get(_meters)
@@ -163,7 +168,7 @@ class TopologyCompiler:
 
 
 class Compiler:
-    """Compiles every topology of an intent."""
+    """Compiles all stored topologies into the desired state of one host."""
 
     def __init__(self, apps: Sequence[App]) -> None:
         self._apps = apps
@@ -251,19 +256,19 @@ def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
 
 
 def _chained(maps: Iterable[Mapping[int, Owner]]) -> Mapping[int, Owner]:
-    """A view of their union, without copying."""
+    """Return a combined view of several mappings from cookies to owners, without copying the entries."""
     return ChainMap(*maps)  # type: ignore[arg-type]  # read-only
 
 
 def _united(kind: Callable[[], State], *parts: State) -> State:
-    """The union of states of one kind, with disjoint keys."""
+    """Merge several netlink states or Open vSwitch states. The states must not share any key."""
     if len(parts) == 1:
         return parts[0]
-    whole = kind()
+    merged = kind()
     for part in parts:
         for spec in fields(part):
-            getattr(whole, spec.name).update(getattr(part, spec.name))
-    return whole
+            getattr(merged, spec.name).update(getattr(part, spec.name))
+    return merged
 
 
 _NETLINK_PARTS = Value[SameObjects]("netlink parts", compare=True)

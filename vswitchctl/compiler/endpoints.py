@@ -1,6 +1,6 @@
-"""Convert the MAC addresses and IP addresses of endpoints to numbers.
+"""Convert the MAC addresses and IP addresses of endpoints to integers.
 
-Addresses are integers from the start: `ipaddress` would take most of the time of a compile.
+The compiler uses integers, because the `ipaddress` module would take most of the compile time.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ from vswitchctl.model.topology import Interface, Namespace, Node, Topology, Vm
 
 
 class Range(NamedTuple):
-    """An IP prefix. version: 4 or 6. length: of the prefix in bits."""
+    """An IP prefix. `version` is 4 or 6, and `length` is the prefix length in bits."""
 
     version: int
     address: int
     length: int
 
     def covers(self, other: Range) -> bool:
-        """Whether every address of the other is in this one."""
+        """Check whether this prefix contains every address of the prefix `other`."""
         if self.version != other.version or self.length > other.length:
             return False
         return not (self.address ^ other.address) >> _BITS[self.version] - self.length
 
     @property
     def mask(self) -> int:
-        """The netmask."""
+        """Return the netmask of the prefix as an integer."""
         bits = _BITS[self.version]
         return (1 << bits) - (1 << bits - self.length)
 
@@ -44,7 +44,7 @@ _BITS = {4: 32, 6: 128}
 
 @lru_cache(maxsize=1 << 16)
 def address_range(text: str) -> Range:
-    """The prefix of a subnet as in the model, '10.1.0.0/24'."""
+    """Parse a subnet such as '10.1.0.0/24' into a numeric prefix."""
     address, _, length = text.partition("/")
     version, family = (6, AF_INET6) if ":" in text else (4, AF_INET)
     number = int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
@@ -52,25 +52,26 @@ def address_range(text: str) -> Range:
 
 
 def host_range(text: str) -> Range:
-    """The prefix of the single address in '10.1.0.11/24'."""
+    """Return the /32 or /128 prefix of an interface address such as '10.1.0.11/24'."""
     return address_range(text.partition("/")[0])
 
 
 def mac_number(text: str) -> int:
-    """'02:00:00:00:00:01' -> its 48 bits."""
+    """Convert a MAC address such as '02:00:00:00:00:01' to a 48-bit integer."""
     return int(text.replace(":", ""), 16)
 
 
 def link_local(mac: int) -> Range:
-    """The link-local address that a host derives from its MAC: RFC 4291, 2.5.6 and appendix A (EUI-64)."""
+    """Derive the IPv6 link-local address from a MAC address (EUI-64, RFC 4291, 2.5.6 and appendix A)."""
     identifier = (mac >> 24 << 40 | 0xFFFE << 24 | mac & 0xFFFFFF) ^ 1 << 57
     return Range(6, 0xFE80 << 112 | identifier, 128)
 
 
 class Endpoint(NamedTuple):
-    """An interface with its MAC and addresses as numbers.
+    """An interface with its MAC address and IP addresses as integers.
 
-    any_mac: whether undeclared MACs may send from behind it. learned: the most of them that are learned.
+    `any_mac` is true if the interface may send from MAC addresses other than its own. `learned` is the
+    maximum number of such addresses that the bridge learns.
     """
 
     interface: Interface
@@ -109,7 +110,7 @@ def _node_endpoints(topology: str, node_name: str, node: Node) -> dict[str, Endp
 
 
 def has_undeclared_macs(topology: Topology, end: str) -> bool:
-    """Whether undeclared MACs may send from behind the endpoint."""
+    """Check whether an endpoint may send from MAC addresses other than its own."""
     interface = topology.interface(end)
     return interface is not None and _allows_other_macs(interface, topology.endpoint_mac(end))
 
@@ -129,11 +130,11 @@ def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
 
 
 Shared = Sequence[tuple[str, Range]]
-"""Ends, and what they are allowed beside their own addresses."""
+"""Each pair consists of an interface name and a prefix that the interface may use besides its own IPs."""
 
 
 def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, Shared]:
-    """By network, of those that have any."""
+    """Return the additional prefixes that interfaces may use (key `allowed`), grouped by network."""
     shared: dict[str, list[tuple[str, Range]]] = defaultdict(list)
     for end, interface in endpoints:
         for pair in interface.allowed:
@@ -143,11 +144,15 @@ def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, Sh
 
 
 def exclusive(end: str, addresses: Iterable[Range], shared: Shared) -> tuple[tuple[int, int], ...]:
-    """(version, address) of those that no other end of the network is allowed, too."""
+    """Return the addresses of an interface that no other interface in its network may use.
+
+    Each address is a pair of the IP version and the address as an integer.
+    """
     return tuple(
         [
-            (own.version, own.address)
-            for own in addresses
-            if not shared or not any(other != end and allowed.covers(own) for other, allowed in shared)
+            (prefix.version, prefix.address)
+            for prefix in addresses
+            if not shared
+            or not any(other_end != end and allowed.covers(prefix) for other_end, allowed in shared)
         ]
     )

@@ -24,7 +24,7 @@ Key = TypeVar("Key")
 Draft = TypeVar("Draft")
 
 Memberships = defaultdict[tuple[str, str], list[Membership]]
-"""The networks of each port. A key consists of the bridge and the name of the port's peer."""
+"""This type maps each port to its networks. A key consists of the bridge and the name of the port's peer."""
 
 SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
 """The networks of all bridges. A key consists of the bridge and the name of the network."""
@@ -32,9 +32,10 @@ SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
 
 @dataclass(frozen=True)
 class Amendment(Generic[Draft]):
-    """A change to an unfinished result of the engine. `apply` receives the draft and the value of `data`.
+    """A change that a feature makes to a draft, which is an unfinished result of the compiler.
 
-    The amendments of all features are applied in ascending `order`.
+    `apply` receives the draft and the value of `data`. The amendments of all features are applied in
+    ascending `order`.
     """
 
     apply: Callable[[Draft, Any], None]
@@ -46,7 +47,11 @@ class Amendment(Generic[Draft]):
 
 
 class MacLocation(NamedTuple):
-    """A MAC address that belongs to no interface, and that `bridges` forward to `end` at `switch`."""
+    """The location of a MAC address that belongs to no interface, such as the address of a DHCP server.
+
+    The bridges in `bridges` forward frames for the address to the endpoint `end`, which is attached to
+    `switch`.
+    """
 
     network: str
     mac: int
@@ -63,44 +68,53 @@ class CompileHooks(Hooks):
     module = "compile"
 
     result: Value[Mapping[str, object]] | None = None
-    """Maps a bridge to the data that the feature's OpenFlow app reads as `Switch.features[name]`."""
+    """This step maps each bridge to the data that the feature's app reads as `Switch.features[name]`."""
 
     devices: Amendment[WiringBuilder] | None = None
-    """Adds devices and ports, after the engine has added the nodes and links."""
+    """This hook adds devices and ports, after the compiler has added the nodes and links."""
     attach_uplink: Callable[[WiringBuilder, UplinkAttachment], bool] | None = None
-    """Returns True if the feature has connected an uplink. Otherwise, the device becomes a plain port."""
+    """This hook returns True if the feature has connected the uplink. Otherwise, a plain port is added."""
     ovs_port_fields: Mapping[str, Value[Mapping[PortKey, object]]] = field(default_factory=dict)
-    """Fills fields of `OvsPortSpec`."""
+    """Each of these steps calculates one field of `OvsPortSpec` for the Open vSwitch ports."""
 
     memberships: Amendment[Memberships] | None = None
-    """Adds ports to networks, or changes their memberships."""
+    """This hook adds ports to networks, or changes the settings of a port in a network."""
     port_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """Fills fields of `SwitchPort`. Each step maps the name of a port's peer to the field's value."""
+    """Each of these steps calculates one field of `SwitchPort`, keyed by the name of the port's peer."""
 
     macs: Value[Sequence[MacLocation]] | None = None
-    """Adds static MAC addresses."""
+    """This step returns the static MAC addresses that the feature adds to the bridges."""
     networks: Amendment[SwitchNetworks] | None = None
-    """Changes the networks of the bridges, for example their flood lists."""
+    """This hook changes the networks of the bridges, for example their flood lists."""
     switch_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """Fills fields of `Switch`. Each step maps a bridge to the field's value."""
+    """Each of these steps calculates one field of `Switch`, keyed by the name of the bridge."""
     flow_only_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """Fills fields of `Switch` that meters do not use. A change to these fields recompiles no meters."""
+    """These steps fill fields of `Switch` that only flows use, so a change recompiles no meters."""
     extra_switches: Value[Sequence[Switch]] | None = None
-    """Lists the bridges that the feature has created, so that the apps compile flows for them."""
+    """This step lists the bridges that the feature has created, so that they also receive flows."""
 
     remarks: Value[Mapping[Owner, Remark]] | None = None
-    """Reports entities that do not work as declared. A remark of the engine overrides these remarks."""
+    """This step reports the topology entities that do not work as declared.
+
+    If the compiler itself reports a status for the same entity, that status takes precedence.
+    """
     state_fields: Mapping[str, Value[object]] = field(default_factory=dict)
-    """Fills fields of `DesiredState`."""
+    """Each of these steps calculates one field of `DesiredState`."""
 
     host_steps: Sequence[Value[object]] = ()
-    """Lists steps that run once for all topologies. They may read only facts, `APPS` and `TUNNEL_ENDS`."""
+    """These steps run once for all topologies. They may read only host facts, `APPS` and `TUNNEL_ENDS`."""
     underlay: Value[DesiredState] | None = None
-    """Adds resources that the tunnels of all topologies share. The step has the inputs of a host step."""
+    """This step adds the resources that the tunnels of all topologies share.
+
+    The step may read only host facts, `APPS` and `TUNNEL_ENDS`.
+    """
 
 
 class Collected(Value[dict[Key, T]]):
-    """The results of one hook of all features. `select` returns the steps of one feature by unique keys."""
+    """A compiler value that collects the results of the same hook from all features.
+
+    `select` returns the steps of one feature. The keys of the steps must be unique across all features.
+    """
 
     def __init__(self, select: Callable[[str, CompileHooks], Mapping[Key, Value[T] | None]]) -> None:
         super().__init__("feature hooks")
@@ -121,11 +135,11 @@ Amendments = Mapping[Amendment[Draft], Any]
 
 
 def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]) -> Value[Amendments[Draft]]:
-    """Return a value that holds one amendment of each feature, together with the amendment's data."""
+    """Return a compiler value that collects the selected `Amendment` hook and its data from each feature."""
     return Collected(lambda _, hooks: {hook: hook.data} if (hook := select(hooks)) else {})
 
 
 def amend(draft: Draft, amendments: Amendments[Draft]) -> None:
-    """Apply the amendments to a draft."""
+    """Apply the changes of all features to an unfinished compiler result, in ascending `order`."""
     for amendment in sorted(amendments, key=attrgetter("order")):
         amendment.apply(draft, amendments[amendment])

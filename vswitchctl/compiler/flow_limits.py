@@ -1,4 +1,4 @@
-"""Limits the parts of a topology whose flow count is the product of two list lengths. The module is pure.
+"""Limit the parts of a topology whose flow count is the product of two list lengths.
 
 The counts are calculated without building the flows, so the flows of a refused topology are never built. A
 feature declares its limits in its `flow_budget.py`. That file is separate from `compile.py`, so that
@@ -19,16 +19,16 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text, place_in, place_of_source
 
 MAX_NETWORK_COPIES = 50_000
-"""Maximum product of the number of networks and the number of a host's bridges after its first bridge."""
+"""This limit applies to (number of networks) * (number of bridges on a host - 1)."""
 
 
 LimitKind = Literal["layout", "policy"]
 
 LAYOUT_LIMITS: tuple[LimitKind, ...] = ("layout",)
-"""Selects the limits that can be measured before the topology is validated."""
+"""This constant selects the limits that can be measured before the topology is validated."""
 
 POLICY_LIMITS: tuple[LimitKind, ...] = ("policy",)
-"""Selects the limits that can be measured only in a valid topology."""
+"""This constant selects the limits that can be measured only in a valid topology."""
 
 
 class Usage(NamedTuple):
@@ -93,7 +93,10 @@ def entity_errors(
 
 
 def _measure_network_copies(topology: Topology) -> Usage:
-    """Count the copies of networks on the host with the most bridges. The first bridge does not count."""
+    """Count the copies of network configurations on the host with the most bridges.
+
+    Each bridge after the host's first bridge counts as one copy of every network.
+    """
     if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
         return Usage()
     bridges = Counter(node.host for node in topology.nodes.values() if type(node) is Bridge)
@@ -128,7 +131,9 @@ def limit_errors(
         if limit.kind not in kinds:
             continue
         amount, path = limit.measure(topology)
-        if amount <= limit.maximum or any(amount <= limit.measure(one).amount for one in stored_versions()):
+        if amount <= limit.maximum or any(
+            amount <= limit.measure(version).amount for version in stored_versions()
+        ):
             continue
         place = place_in(sources, topology, path)
         match path:

@@ -1,4 +1,4 @@
-"""Incremental compiler of one bridge's flows, from all apps: runs only those with changed inputs. Pure."""
+"""Compile the flows of one bridge incrementally. An OpenFlow app runs only if its inputs have changed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vswitchctl.pipeline.inserted_tables import TableLinker
 Inputs = tuple[Any, ...]
 Known = tuple[Inputs, FlowTable]
 Items = Mapping[Callable[[Any], Part], Sequence[Any]]
-"""What makes parts that come together -> the items that each is of."""
+"""This type maps a function to its items, such as ports. The function builds the flows of one item."""
 
 EVERYTHING = tuple(spec.name for spec in fields(Switch))
 
@@ -31,37 +31,44 @@ class FlowCompiler:
         self._linker = TableLinker(apps)
 
     def compile(self, switch: Switch) -> PartedTable:
-        """The flows by app. Raises InternalError where an app gives two flows of the same match."""
+        """Return the flows of the bridge, grouped by OpenFlow app.
+
+        Raise InternalError if an app creates two flows with the same match.
+        """
         flows = PartedTable({app.name: app.compile(switch) for app in self._apps})
         return self._linker.link(flows, switch.owner)
 
 
 class _AppCompiler:
-    """Cached flows of one app on one bridge."""
+    """Compiles and caches the flows of one OpenFlow app on one bridge."""
 
     def __init__(self, app: App) -> None:
         self.name = app.name
         self._app = app
         self._reads = app.reads if isinstance(app, ReadingApp) else EVERYTHING
-        self._parted = app if isinstance(app, PartedApp) else None  # a protocol is examined slowly
+        # Check the app's type only once, because `isinstance` is slow for a protocol class.
+        self._parted = app if isinstance(app, PartedApp) else None
         self._read: Inputs = ()
         self._known: dict[Hashable, Known] = {}
         self._former: dict[Hashable, Known] = {}
-        self._alone: list[Hashable] = []  # names of parts, for what makes them may refer to this compiler
+        # Store only the names of the parts. A `Part` may refer back to this compiler, which would create a
+        # reference cycle.
+        self._alone: list[Hashable] = []
         self._items: Items = {}
         self._tables: dict[Hashable, FlowTable] = {}
 
     def compile(self, switch: Switch) -> Mapping[Hashable, FlowTable]:
-        read = tuple(getattr(switch, name) for name in self._reads)
-        if not self._read or not same(self._read, read):
-            asked = list(self._asked(switch, read))
-            count = sum(len(one.items) if isinstance(one, Parts) else 1 for one in asked)
+        inputs = tuple(getattr(switch, name) for name in self._reads)
+        if not self._read or not same(self._read, inputs):
+            parts = list(self._asked(switch, inputs))
+            count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
             if self._known:
-                self._replace(*_difference(self._alone, self._items, asked), switch)
-            if len(self._known) != count:  # the first time, or where two parts have the same name
-                self._replace(list(self._known), single(asked), switch)
-            self._alone = [part.name for part in asked if isinstance(part, Part)]
-            self._read, self._items = read, _items(asked)
+                self._replace(*_difference(self._alone, self._items, parts), switch)
+            # Rebuild the whole cache on the first run, or if two parts have the same name.
+            if len(self._known) != count:
+                self._replace(list(self._known), single(parts), switch)
+            self._alone = [part.name for part in parts if isinstance(part, Part)]
+            self._read, self._items = inputs, _items(parts)
         return self._tables
 
     def _asked(self, switch: Switch, read: Inputs) -> Iterable[Part | Parts]:
@@ -70,22 +77,28 @@ class _AppCompiler:
         return (Part("", read, lambda *_: self._app.compile(switch)),)
 
     def _replace(self, gone: Iterable[Hashable], coming: Iterable[Part], switch: Switch) -> None:
-        """Take parts out by their names, and put others in; those with the same inputs as before are kept."""
-        known, tables = dict(self._known), dict(self._tables)
+        """Remove the cached flow groups (parts) named in `gone`, and add the parts in `coming`.
+
+        A part whose inputs have not changed reuses its cached flows.
+        """
+        cached, tables = dict(self._known), dict(self._tables)
         for name in gone:
-            known.pop(name, None)
+            cached.pop(name, None)
             tables.pop(name, None)
-        for name, inputs, make in coming:
-            one = self._known.get(name)
-            if one is None or one[0] != inputs:
-                one = self._former.get(name)
-            if one is None or one[0] != inputs:
-                one = inputs, self._made(make(*inputs), switch)
-            known[name], tables[name] = one, one[1]
-        # Of ports that wait for their numbers again: these are what a plan has compiled them with.
-        left = ((name, self._known.get(name)) for name in gone)
-        self._former = {name: one for name, one in left if one is not None and known.get(name) is not one}
-        self._known, self._tables = known, tables
+        for name, inputs, build_flows in coming:
+            entry = self._known.get(name)
+            if entry is None or entry[0] != inputs:
+                entry = self._former.get(name)
+            if entry is None or entry[0] != inputs:
+                entry = inputs, self._made(build_flows(*inputs), switch)
+            cached[name], tables[name] = entry, entry[1]
+        # Keep the removed flows until the next change. A plan compiles new ports with placeholder numbers,
+        # and the flows of these ports are removed while the ports wait for their real numbers.
+        removed = ((name, self._known.get(name)) for name in gone)
+        self._former = {
+            name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry
+        }
+        self._known, self._tables = cached, tables
 
     def _made(self, flows: Iterable[Entry], switch: Switch) -> FlowTable:
         flows = list(flows)
@@ -101,22 +114,27 @@ class _AppCompiler:
 def _difference(
     alone: Iterable[Hashable], items: Items, now: Iterable[Part | Parts]
 ) -> tuple[list[Hashable], list[Part]]:
-    """The names of parts to be taken out, and parts to be put in: without items that are the same objects."""
-    gone, coming = list(alone), [part for part in now if isinstance(part, Part)]
+    """Return the names of the flow groups (parts) to remove from the cache, and the parts to add.
+
+    An item that is the same object as in the previous run is in neither list.
+    """
+    removed, added = list(alone), [part for part in now if isinstance(part, Part)]
     new_items = _items(now)
     for part in {**items, **new_items}:
-        there, here = map(_by_identity, _middles(items.get(part, ()), new_items.get(part, ())))
-        gone += [part(there[at]).name for at in filterfalse(here.__contains__, there)]
-        coming += [part(here[at]) for at in filterfalse(there.__contains__, here)]
-    return gone, coming
+        old_by_id, new_by_id = map(_by_identity, _middles(items.get(part, ()), new_items.get(part, ())))
+        removed += [
+            part(old_by_id[identity]).name for identity in filterfalse(new_by_id.__contains__, old_by_id)
+        ]
+        added += [part(new_by_id[identity]) for identity in filterfalse(old_by_id.__contains__, new_by_id)]
+    return removed, added
 
 
 def _items(asked: Iterable[Part | Parts]) -> Items:
-    return {some.part: some.items for some in asked if isinstance(some, Parts)}
+    return {group.part: group.items for group in asked if isinstance(group, Parts)}
 
 
 def _middles(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:
-    """Both without what they have in common at their beginnings and ends: mostly all but one item."""
+    """Return both sequences without their common prefix and suffix. Usually only one item remains."""
     begin = _alike(some, others)
     some, others = some[begin:], others[begin:]
     end = _alike(some[::-1], others[::-1])
@@ -124,9 +142,9 @@ def _middles(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any],
 
 
 def _alike(some: Sequence[Any], others: Sequence[Any]) -> int:
-    """The number of items at the beginning that are the same objects."""
-    alike = [*map(is_, some, others), False]
-    return alike.index(False)
+    """Return the length of the common prefix of two sequences, comparing the items by identity."""
+    is_identical = [*map(is_, some, others), False]
+    return is_identical.index(False)
 
 
 def _by_identity(items: Sequence[Any]) -> dict[int, Any]:

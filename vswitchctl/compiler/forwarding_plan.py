@@ -24,10 +24,11 @@ from vswitchctl.topology.graph.paths import Neighbour, forwarding, wires
 
 
 class Site(NamedTuple):
-    """The part of a topology on this host: its Open vSwitch bridges. vnis: network -> its VNI.
+    """The runtime data that this host needs to calculate the paths of a topology.
 
-    failed: tunnels, on any host, that carry nothing. between: (end, bridge) of VMs in live migration: bridges
-    that send to or receive from them without having them.
+    `bridges` contains this host's Open vSwitch bridges. `vnis` maps each network to its VNI. `failed`
+    contains the broken tunnels of all hosts. `between` contains (interface, bridge) pairs for VMs in live
+    migration. Such a bridge exchanges packets with the VM, although the VM does not run there.
     """
 
     bridges: frozenset[str]
@@ -127,7 +128,7 @@ def port_memberships(
 
 
 def end_membership(plan: ForwardingPlan, end: str, network: str) -> Membership:
-    """Return the membership of the port that leads to an interface or an uplink."""
+    """Return the VLAN and MAC learning settings in a network for the port of an interface or an uplink."""
     endpoint = plan.ends.get(end)
     if endpoint is not None:
         return _edge_membership(plan.tags[network], None, endpoint.learned)
@@ -136,7 +137,7 @@ def end_membership(plan: ForwardingPlan, end: str, network: str) -> Membership:
     return _edge_membership(plan.tags[network], vid, learn_limit(plan.topology, end))
 
 
-@lru_cache(maxsize=4096)  # Most ports of a network can share one object.
+@lru_cache(maxsize=4096)  # The cache lets most ports of a network share one `Membership` object.
 def _edge_membership(tag: int, vid: int | None, limit: int) -> Membership:
     return Membership(tag, vid, flood=True, learn=limit > 0, limit=limit)
 
@@ -144,7 +145,7 @@ def _edge_membership(tag: int, vid: int | None, limit: int) -> Membership:
 def _link_membership(
     plan: ForwardingPlan, network: str, bridge: str, neighbour: Neighbour, network_limit: int
 ) -> Membership:
-    """Return the membership of a port that leads to another switch."""
+    """Return the VLAN, flooding and MAC learning settings in a network for a port to another switch."""
     peer, mesh, flood = neighbour
     tag = plan.tags[network]
     is_linux = isinstance(plan.topology.nodes[peer], LinuxBridge)

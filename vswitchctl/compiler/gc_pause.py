@@ -1,4 +1,4 @@
-"""Pauses the cyclic garbage collector during allocation-heavy work, and freezes the result."""
+"""Pause the cyclic garbage collector during work that allocates many objects, and freeze these objects."""
 
 from __future__ import annotations
 
@@ -14,25 +14,35 @@ T = TypeVar("T")
 
 
 MANY = 10_000
-"""Number of objects from which on collections are noticeable. With 500 ports a single one stopped every
-thread for 70 ms, and delayed each 25th port that was plugged."""
+"""At least this many new objects make the pauses of the garbage collector noticeable.
+
+With 500 ports, a single collection stopped every thread for 70 ms, and delayed every 25th new port.
+"""
 
 
 LONG = 0.05
-"""Seconds of work that count as many objects, too: the collector's own count is of objects made less those
-freed, and hardly rises where one large result replaces another."""
+"""Work that takes at least this many seconds is assumed to have created many objects.
+
+The garbage collector counts allocations minus deallocations, so its count hardly rises if one large result
+replaces another.
+"""
 
 
 CHECKED = 100
-"""Freezes before the frozen objects are counted again, which takes some 10 ms for a million."""
+"""The frozen objects are counted again after this many calls of `gc.freeze`.
+
+Counting a million objects takes about 10 ms.
+"""
 
 GROWTH = 1.25
-"""Python's own rule for a collection of its oldest objects: a quarter more since the last one
-(`long_lived_pending` in CPython's gcmodule.c)."""
+"""A full garbage collection runs when the number of frozen objects has grown by this factor.
+
+Python uses the same rule for its oldest generation (`long_lived_pending` in CPython's gcmodule.c).
+"""
 
 
 class _Pause:
-    """Counts the threads that work without the collector: it is on again after the last of them."""
+    """A context manager that disables the garbage collector until the last thread has left the context."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -51,7 +61,7 @@ class _Pause:
             self._running += 1
 
     def __exit__(self, *_: object) -> None:
-        try:  # without the lock: a finalizer may wait for another thread, and that for the lock
+        try:  # Freeze without holding the lock. A finalizer may wait for another thread that needs the lock.
             if gc.get_count()[0] >= MANY or monotonic() - self._began >= LONG:
                 self._freeze()
         finally:
@@ -61,10 +71,10 @@ class _Pause:
                     gc.enable()
 
     def _freeze(self) -> None:
-        """Exempt all objects from collections, until they have become many more.
+        """Exempt all objects from garbage collection, until their number has grown by the factor `GROWTH`.
 
-        Some are garbage already, or soon, and in reference cycles: those of the API request that is being
-        answered. Frozen for ever, they would be a leak with each change.
+        Some frozen objects become garbage in reference cycles, such as the objects of the current API
+        request. Without an occasional full collection, each topology change would leak memory.
         """
         gc.freeze()
         self._freezes += 1
@@ -79,14 +89,16 @@ _PAUSE = _Pause()
 
 
 def without_collecting(function: Callable[P, T]) -> Callable[P, T]:
-    """Decorator that pauses the cyclic garbage collector while a function runs.
+    """Decorate a function so that the cyclic garbage collector is paused while the function runs.
 
-    For one that makes a million small objects to be kept, none of them in a reference cycle: repeated
-    collections take a third of its time.
+    Use this decorator for a function that creates about a million small, long-lived objects without reference
+    cycles. Repeated collections would take a third of such a function's time.
 
-    Many new objects are also exempt from later collections, which would stop all threads for a second.
-    Reference counting still frees them. What is garbage already is collected before, where the function took
-    long the last time: then there are few young objects to look at, and afterwards all that it has made.
+    If the function creates many objects, they are also exempt from later collections, which would stop all
+    threads for a second. Reference counting still frees these objects.
+
+    If the previous call was slow, existing garbage is collected before the function runs. At that time the
+    collector has only a few young objects to examine.
     """
     was_long = False
 

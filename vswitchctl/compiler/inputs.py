@@ -22,12 +22,12 @@ LAYOUT = Value[Topology]("layout")
 """The topology without its groups and ACLs. Prefer this input to `TOPOLOGY`, which changes with each rule."""
 
 POLICY = Value[Topology]("policy")
-"""The groups and ACLs of the topology."""
+"""This compiler input holds the groups and ACLs of the topology."""
 
 TUNNEL_ENDS = Value[tuple[TunnelEnds, ...]]("tunnel ends", compare=True)
-"""The requirements that the tunnels of all topologies have on this host."""
+"""This compiler input lists what the tunnels of all topologies require from this host."""
 
-# These inputs are fields of `Stored`, which describes them.
+# The following inputs come from fields of the class `Stored`, and are documented there.
 TOPOLOGY = Value[Topology]("topology")
 HOME_HOST = Value[str]("home", compare=True)
 TAGS = Value[Mapping[str, int]]("tags", compare=True)
@@ -49,7 +49,7 @@ STORED_INPUTS: tuple[Value[Any], ...] = (
     FORMER_BRIDGES,
 )
 
-# These inputs are fields of `Facts`, which describes them.
+# The following inputs come from fields of the class `Facts`, and are documented there.
 OFPORTS = Value[Mapping[PortKey, int]]("ofports")
 SYSTEM_DATAPATH = Value[bool]("system_datapath")
 VMS = Value[VmFacts]("vms")

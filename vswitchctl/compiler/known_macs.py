@@ -116,7 +116,10 @@ def _endpoint_table(
     needs_addresses: bool,
     shared: Shared,
 ) -> MacTable:
-    """Return the entries of one interface. A remote interface has a direct port only during a migration."""
+    """Return the MAC and IP address entries of one interface on a bridge.
+
+    An interface that belongs to another bridge has a `direct_ofport` only while its VM migrates.
+    """
     mac, owner = endpoint.mac, endpoint.owner
     addresses = exclusive(end, endpoint.addresses, shared) if needs_addresses else ()
     local_ofport = ofport if is_local else None

@@ -1,4 +1,4 @@
-"""MAC learning (FDB): ports where undeclared MACs are learned, and the limit of each. Pure."""
+"""Determine which ports learn undeclared MAC addresses, and how many addresses each port may learn."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from vswitchctl.model.topology import LinuxBridge, Topology, Uplink
 
 
 def learn_limit(topology: Topology, towards: str) -> int:
-    """Maximum number of MACs of one network learned from a port; 0 where none is.
+    """Return how many MAC addresses a port may learn in one network, or 0 if the port does not learn.
 
-    towards: the interface, uplink or Linux bridge that the port leads to.
+    `towards` names the interface, uplink or Linux bridge to which the port leads.
     """
     node = topology.nodes.get(towards)
     if isinstance(node, Uplink | LinuxBridge):
@@ -22,15 +22,17 @@ def learn_limit(topology: Topology, towards: str) -> int:
 
 
 def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[str, int]:
-    """Network -> maximum number of MACs that all its ports learn: as many as may come over a link.
+    """Return for each network the sum of the MAC learning limits of all its ports.
 
-    ends: the interfaces of the topology.
+    This many MAC addresses may arrive over a link between bridges. `ends` contains the interfaces of the
+    topology.
     """
     limits: dict[str, int] = defaultdict(int)
     for end in ends.values():
         limits[end.interface.network] += end.learned
     for node in topology.nodes.values():
-        if type(node) is LinuxBridge:  # `isinstance` is slow for others
+        # Compare the type directly, because `isinstance` is slow for nodes of other types.
+        if type(node) is LinuxBridge:
             limits[node.network] += node.learn_limit
         elif type(node) is Uplink:
             for network in {*node.trunk, *([node.network] if node.network else [])}:
@@ -39,11 +41,12 @@ def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[
 
 
 def learning_networks(topology: Topology) -> frozenset[str]:
-    """Networks that reach undeclared devices: behind a Linux bridge or an uplink."""
-    found = set[str]()
+    """Return the networks that can reach undeclared devices through a Linux bridge or an uplink."""
+    networks = set[str]()
     for node in topology.nodes.values():
-        if type(node) is LinuxBridge:  # `isinstance` is slow for others
-            found.add(node.network)
+        # Compare the type directly, because `isinstance` is slow for nodes of other types.
+        if type(node) is LinuxBridge:
+            networks.add(node.network)
         elif type(node) is Uplink:
-            found.update(node.trunk, [node.network] if node.network else [])
-    return frozenset(found)
+            networks.update(node.trunk, [node.network] if node.network else [])
+    return frozenset(networks)

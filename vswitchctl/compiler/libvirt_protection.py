@@ -1,7 +1,7 @@
-"""Protection by libvirt (network filter, isolation, rate limit) that a NIC loses on Open vSwitch. Pure.
+"""Find the libvirt protections that stop working when a NIC moves to Open vSwitch.
 
-Network filters are rules of ebtables and iptables for ports of Linux bridges, isolation is a flag of such a
-port, and Open vSwitch removes the ingress qdisc that limits what a guest sends.
+A network filter consists of ebtables and iptables rules for a port of a Linux bridge. Port isolation is a
+flag of such a port. The outbound rate limit of a VM is an ingress qdisc, which Open vSwitch removes.
 """
 
 from __future__ import annotations
@@ -17,18 +17,21 @@ UNPLUGGED = (
     "declare equivalent protection in the topology for each libvirt feature that the NIC uses "
     "(network filter, port isolation, rate limit)"
 )
-"""For a NIC that is plugged: a pass takes no new TAP that would lose protection."""
+"""This warning is shown for a NIC that is already on Open vSwitch and has lost a libvirt protection.
+
+When the VM restarts, the daemon refuses to connect the new TAP device.
+"""
 
 
 class Lost(NamedTuple):
-    """Lost protection. remedy: what to declare in its place."""
+    """A libvirt protection that a NIC loses. `remedy` says what to declare in the topology instead."""
 
     what: str
     remedy: str
 
 
 def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[Lost]:
-    """What a virtual machine's interface on an Open vSwitch bridge loses, and no declaration replaces."""
+    """Yield each libvirt protection that a NIC loses on Open vSwitch and the topology does not replace."""
     interface = topology.interface(end)
     if interface is None:
         return
@@ -54,26 +57,26 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[Lost]:
 
 
 def describe_losses(lost: Iterable[Lost]) -> str:
-    """Return a status reason that lists all problems and then all remedies, or '' if nothing is lost."""
+    """Return a message that lists the lost protections and then their remedies, or '' if none is lost."""
     losses = list(lost)
     if not losses:
         return ""
-    return f"{join_sentences(one.what for one in losses)}; {join_sentences(one.remedy for one in losses)}"
+    return f"{join_sentences(loss.what for loss in losses)}; {join_sentences(loss.remedy for loss in losses)}"
 
 
 def join_sentences(sentences: Iterable[str]) -> str:
-    """Join the distinct sentences without a semicolon, which is reserved for the start of a remedy."""
+    """Join the distinct sentences with '. Also, '. A semicolon in a message would introduce the remedy."""
     return ". Also, ".join(dict.fromkeys(filter(None, sentences)))
 
 
 def unprotected(topology: Topology, vms: VmFacts) -> Iterator[tuple[str, Lost]]:
-    """Each interface of a virtual machine on an Open vSwitch bridge that loses protection."""
+    """Yield each VM interface that loses a libvirt protection on Open vSwitch, together with the loss."""
     if not any(vif.filter or vif.isolated or vif.outbound for vif in vms.vifs.values()):
         return
     for link in topology.links:
-        for end, other in link.ways:
+        for end, peer in link.ways:
             name, mac = split_end(end)
             node = topology.nodes.get(name)
-            if isinstance(node, Vm) and isinstance(topology.nodes.get(other), Bridge):
+            if isinstance(node, Vm) and isinstance(topology.nodes.get(peer), Bridge):
                 for lost in lost_protection(topology, end, vms.vif(VifKey(node.domain, mac))):
                     yield end, lost

@@ -1,7 +1,8 @@
-"""Live migration: networks of a VM between two hosts reach the bridges of both, so no packet is lost. Pure.
+"""Extend the networks of a migrating VM to the bridges of both hosts, so that no packet is lost.
 
-The source host redirects late packets for the VM at once and by itself: other hosts learn of the switch-over
-a little later. So the destination host accepts packets from there, before and after it has the VM.
+Other hosts learn of the switchover with a short delay. In the meantime, the source host redirects their
+packets to the VM. The destination host therefore accepts packets from the source host, both before and after
+the VM arrives.
 """
 
 from __future__ import annotations
@@ -13,14 +14,15 @@ from vswitchctl.model.topology import Topology, Vm, split_end
 def between_hosts(
     topology: Topology, wiring: Wiring, former: frozenset[tuple[str, str]]
 ) -> frozenset[tuple[str, str]]:
-    """(end, bridge) where a VM has a port but does not run; or where it came from, if it runs here.
+    """Return the additional bridges that migrating VMs need, as (interface, bridge) pairs.
 
-    former: see `Stored`.
+    A bridge is included if it has a port for a VM that does not run there. For a VM that runs on this host,
+    the bridge from which the VM migrated is also included. `former` lists these source bridges.
     """
-    guests = {name for name, node in topology.nodes.items() if type(node) is Vm}
-    if not guests:
+    vms = {name for name, node in topology.nodes.items() if type(node) is Vm}
+    if not vms:
         return frozenset()
-    ports = {(end, bridge) for bridge, end in wiring.ports if split_end(end)[0] in guests}
-    here = {way for link in topology.links for way in link.ways if way in ports}
-    ends = {end for end, _ in here}
-    return frozenset(ports - here | {(end, bridge) for end, bridge in former if end in ends})
+    ports = {(end, bridge) for bridge, end in wiring.ports if split_end(end)[0] in vms}
+    linked_ports = {pair for link in topology.links for pair in link.ways if pair in ports}
+    local_ends = {end for end, _ in linked_ports}
+    return frozenset(ports - linked_ports | {(end, bridge) for end, bridge in former if end in local_ends})

@@ -1,4 +1,7 @@
-"""The owners of a topology's flows by cookie, worked out when one is asked for: most changes ask for none."""
+"""Map flow cookies to the topology entities that own the flows.
+
+The mapping is built on first use, because most topology changes never read it.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from vswitchctl.pipeline.cookies import owners_of
 
 
 class Owners(Mapping[int, Owner]):
-    """`owners_of` as a mapping. Any thread may read it."""
+    """A mapping from flow cookies to their owners, which is built on first use. Any thread may read it."""
 
     def __init__(self, topology: Topology, places: Places = NO_PLACES) -> None:
         self._of = topology, places

@@ -1,4 +1,4 @@
-"""Port ranges of ACL rules as values with masks, as OpenFlow matches them. Pure."""
+"""Convert the port ranges of ACL rules to the value and mask pairs that OpenFlow can match."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 
 
 def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
-    """(value, mask) pairs that match these ports and ranges, and nothing else: at most 30 for a range."""
-    spans = sorted(tuple(int(n) for n in str(port).split("-")) for port in ports)
+    """Yield (value, mask) pairs that match exactly the given ports. A port range needs at most 30 pairs."""
+    spans = sorted(tuple(int(bound) for bound in str(port).split("-")) for port in ports)
     merged: list[list[int]] = []
     for span in spans:
         first, last = span[0], span[-1]
@@ -16,8 +16,8 @@ def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
         else:
             merged.append([first, last])
     for first, last in merged:
-        at = first
-        while at <= last:
-            size = min(at & -at or 1 << 16, 1 << (last - at + 1).bit_length() - 1)
-            yield at, 0x10000 - size
-            at += size
+        start = first
+        while start <= last:
+            size = min(start & -start or 1 << 16, 1 << (last - start + 1).bit_length() - 1)
+            yield start, 0x10000 - size
+            start += size

@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NO_FEATURE_RESULTS, Switch, SwitchNetwork, SwitchPort
 
 _BridgeValues = Mapping[str, Mapping[str, Any]]
-"""The name of a field or a feature, mapped to its value on each bridge."""
+"""This type maps the name of a `Switch` field or of a feature to its value on each bridge."""
 
 
 @step(forwarding_plan, port_numbers, collect_amendments(lambda hooks: hooks.networks))

@@ -105,7 +105,7 @@ def _port_columns(
 
 
 def _expected_networks(plan: ForwardingPlan, peer: str) -> tuple[Membership, ...]:
-    """Return the network of a VM at another bridge, whose port must be ready before the VM migrates here."""
+    """Return the network membership of a port that is prepared for a VM before the VM migrates here."""
     return (end_membership(plan, peer, plan.ends[peer].interface.network),) if peer in plan.ends else ()
 
 

@@ -1,8 +1,8 @@
-"""Uplinks that would cut the host off from a device that it uses itself. Pure.
+"""Detect uplinks that would disconnect the host from a network device that the host itself uses.
 
-A port of the kernel's datapath passes all that it receives to its bridge, so the host's IP address on that
-device stops answering (openvswitch/ovs, Documentation/faq/issues.rst), and with it the SSH session in which
-`apply` may be typed. The userspace datapath takes copies.
+A port of the kernel datapath passes all received frames to its bridge. The host's IP address on that device
+therefore becomes unreachable (openvswitch/ovs, Documentation/faq/issues.rst). This can end the SSH session in
+which the user runs `apply`. The userspace datapath is not affected, because it receives copies of the frames.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from vswitchctl.model.topology import Uplink
 MANUAL: Final = "docs/how-to/connect-the-host.md in the manual"
 
 HANDLED = ("macvlan", "macvtap", "ipvlan", "ipvtap")
-"""Devices that receive by the rx_handler of the one below, of which there is one (linux/netdevice.h)."""
+"""These device types occupy the only rx_handler of their parent device (linux/netdevice.h)."""
 
 
 class KernelUplink(NamedTuple):
-    """A device of an uplink on a bridge of the kernel's datapath. name: of its node."""
+    """A network device of an uplink on a bridge with the kernel datapath. `name` is the uplink's name."""
 
     name: str
     uplink: Uplink
@@ -30,14 +30,17 @@ class KernelUplink(NamedTuple):
 
 
 class Hindrance(NamedTuple):
-    """Why a device cannot become a port. remedy: what to do."""
+    """The reason why a network device cannot become a bridge port, and the remedy for the user."""
 
     what: str
     remedy: str
 
 
 def coming(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
-    """Those of the devices that are not ports of the kernel's datapath yet: what is one loses nothing."""
+    """Return the devices that are not yet ports of the kernel datapath.
+
+    Only these devices need a check, because the host loses nothing on a device that is already a port.
+    """
     devices = frozenset(devices)
     if not devices:
         return devices
@@ -47,7 +50,7 @@ def coming(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
 
 
 def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
-    """Why the device cannot become a port, by the host's own use of it; None where it can."""
+    """Return why the host's use of a device prevents adding it to a bridge, or None if nothing does."""
     device = port.device
     if use.name:
         return Hindrance(
@@ -63,12 +66,12 @@ def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
         )
     if use.master:
         return _of_member(device, use)
-    handled = [f"{name} ({kind})" for name, kind in use.above.items() if kind in HANDLED]
-    if handled:
+    upper_devices = [f"{name} ({kind})" for name, kind in use.above.items() if kind in HANDLED]
+    if upper_devices:
         return Hindrance(
             (
                 f"interface '{device}' cannot become a bridge port, because it already passes its received "
-                f"frames to these devices: {', '.join(handled)}"
+                f"frames to these devices: {', '.join(upper_devices)}"
             ),
             (
                 "use another interface. Alternatively, delete the macvlan, macvtap, ipvlan or ipvtap "
@@ -76,12 +79,12 @@ def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
             ),
         )
     if (use.addresses or use.default_route) and not port.uplink.shared_with_host:
-        own = [f"the IP address {', '.join(use.addresses)}"] if use.addresses else []
-        own += ["the default route"] if use.default_route else []
+        settings = [f"the IP address {', '.join(use.addresses)}"] if use.addresses else []
+        settings += ["the default route"] if use.default_route else []
         return Hindrance(
             (
                 f"this host uses interface '{device}' for its own traffic (the interface has "
-                f"{' and '.join(own)}). Adding the interface to bridge '{port.bridge}' would stop that "
+                f"{' and '.join(settings)}). Adding the interface to bridge '{port.bridge}' would stop that "
                 "traffic. Connections to this host, such as SSH, would be lost"
             ),
             (
@@ -93,7 +96,10 @@ def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
 
 
 def abandoned(port: KernelUplink, moved: Collection[str]) -> Hindrance | None:
-    """Why an uplink has to stay shared with the host. moved: devices that it uses a port of ours for."""
+    """Return an error if an uplink is no longer `shared_with_host`, although the host still uses it.
+
+    `moved` contains the devices that the host currently uses through a port of a vswitchctl bridge.
+    """
     device = port.device
     if device not in moved or port.uplink.shared_with_host:
         return None
@@ -111,21 +117,21 @@ def abandoned(port: KernelUplink, moved: Collection[str]) -> Hindrance | None:
 
 
 def _of_member(device: str, use: DeviceUse) -> Hindrance:
-    found = (
+    problem = (
         f"interface '{device}' cannot become a bridge port, because it is a member of the {use.master_kind} "
         f"device '{use.master}'"
     )
     if use.master_kind in ("bond", "team"):
-        return Hindrance(found, f"write 'interface: {use.master}'")
+        return Hindrance(problem, f"write 'interface: {use.master}'")
     if use.master_kind == "bridge":
         remedy = (
             "use the Linux bridge in the topology, and not its member interface. To do so, declare the "
             f"node '{use.master}: {{kind: linux-bridge, external: true, network: ...}}'. Alternatively, "
             f"detach the interface with: ip link set {device} nomaster"
         )
-        return Hindrance(found, remedy)
+        return Hindrance(problem, remedy)
     return Hindrance(
-        found,
+        problem,
         (
             "use another interface, or detach this interface from its master device with: ip link set "
             f"{device} nomaster"
@@ -134,15 +140,18 @@ def _of_member(device: str, use: DeviceUse) -> Hindrance:
 
 
 def _of_vlans(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
-    """The kernel gives frames to a VLAN device before any other receiver: net/core/dev.c."""
-    taken = {vlan: name for name, vlan in use.vlans.items()}
+    """Return an error if a VLAN device of the host uses a VLAN tag that the uplink needs.
+
+    The kernel delivers frames to a VLAN device before any other receiver (net/core/dev.c).
+    """
+    by_tag = {vlan: name for name, vlan in use.vlans.items()}
     for network, tag in port.uplink.trunk.items():
-        if tag in taken:
+        if tag in by_tag:
             return Hindrance(
                 (
-                    f"the host's VLAN device '{taken[tag]}' receives all frames with VLAN tag {tag}, so "
+                    f"the host's VLAN device '{by_tag[tag]}' receives all frames with VLAN tag {tag}, so "
                     f"network '{network}' would receive none of them"
                 ),
-                f"use another VLAN tag, or delete the VLAN device with: ip link del {taken[tag]}",
+                f"use another VLAN tag, or delete the VLAN device with: ip link del {by_tag[tag]}",
             )
     return None

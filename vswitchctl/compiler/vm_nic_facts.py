@@ -1,4 +1,4 @@
-"""Locates the NICs of virtual machines: TAPs and bridges, by libvirt, kernel and Open vSwitch. Pure."""
+"""Find the TAP device and bridge of each VM NIC, from the state of libvirt, the kernel and Open vSwitch."""
 
 from __future__ import annotations
 
@@ -22,48 +22,49 @@ from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 PLUGGABLE = ("ethernet", "bridge", "network")
-"""Types of <interface> that have a TAP device on this host."""
+"""These types of libvirt's <interface> element have a TAP device on the host."""
 
 ENFORCEABLE = "give the VM a NIC of type ethernet, bridge or network, or set 'bypass: true' on the interface"
-"""Remedy for policy that is `unenforced`."""
+"""This remedy is shown if ACLs or rate limits cannot be enforced because a NIC bypasses the switch."""
 
 
 def vm_facts(domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:
-    """The compiler's facts about virtual machines.
+    """Collect the facts about VMs and their NICs that the compiler needs.
 
-    While a libvirt does not answer, NICs stay where they were last, as long as their TAPs exist. Where it
-    never answered, as after a restart of ours, the marks on our ports are used.
+    While libvirt does not reply, each NIC keeps its last known location as long as its TAP device exists. If
+    libvirt has not replied since the daemon started, the NICs are identified by the metadata on their Open
+    vSwitch ports.
     """
-    known = _Known(domains, netlink, ovs)
-    silent = "; ".join(reason for _, reason in sorted(domains.silent.items()))
-    vifs = known.remembered(silent) if silent else {}
+    locator = _Known(domains, netlink, ovs)
+    libvirt_errors = "; ".join(reason for _, reason in sorted(domains.silent.items()))
+    vifs = locator.remembered(libvirt_errors) if libvirt_errors else {}
     unread = [domain for domain in domains.domains if domain.unread]
     for domain in unread:
-        vifs |= {key: vif for key, vif in known.remembered(domain.problem).items() if vif.vm == domain.uuid}
+        vifs |= {key: vif for key, vif in locator.remembered(domain.problem).items() if vif.vm == domain.uuid}
     names = Counter(domain.name for domain in domains.domains)
     for domain in domains.domains:
-        sole = names[domain.name] == 1
-        for mac, vif in known.of(domain).items():
+        is_unique = names[domain.name] == 1
+        for mac, vif in locator.of(domain).items():
             vifs[VifKey(domain.uuid, mac)] = vif
-            several = Vif(status="pending", reason=f"several libvirt domains are named '{domain.name}'")
-            vifs[VifKey(domain.name, mac)] = vif if sole else several
-    there = frozenset(names) | {domain.uuid for domain in domains.domains}
-    why = {name: domain.problem for domain in unread for name in (domain.name, domain.uuid)}
-    held = known.held(silent or next(iter(why.values()))) if silent or why else {}
-    return VmFacts(vifs, there, silent, held, why, _others(domains))
+            ambiguous = Vif(status="pending", reason=f"several libvirt domains are named '{domain.name}'")
+            vifs[VifKey(domain.name, mac)] = vif if is_unique else ambiguous
+    identifiers = frozenset(names) | {domain.uuid for domain in domains.domains}
+    problems = {name: domain.problem for domain in unread for name in (domain.name, domain.uuid)}
+    held = locator.held(libvirt_errors or next(iter(problems.values()))) if libvirt_errors or problems else {}
+    return VmFacts(vifs, identifiers, libvirt_errors, held, problems, _others(domains))
 
 
 def _others(domains: ObservedDomains) -> Mapping[str, str]:
-    """MAC address -> name of its domain; '' where there are several."""
-    found: dict[str, str] = {}
+    """Map each MAC address to the name of its libvirt domain, or to '' if several NICs have the address."""
+    domain_by_mac: dict[str, str] = {}
     for domain in domains.domains:
         for interface in domain.interfaces:
-            found[interface.mac] = "" if interface.mac in found else domain.name
-    return found
+            domain_by_mac[interface.mac] = "" if interface.mac in domain_by_mac else domain.name
+    return domain_by_mac
 
 
 def unenforced(topology: Topology, end: str, vif: Vif) -> str:
-    """Why the policy of a virtual machine's interface has no effect; '' where it has, or need not."""
+    """Return why the ACLs or rate limits of a VM interface cannot be enforced, or '' if all is in order."""
     interface = topology.interface(end)
     if vif.status != "bypasses" or interface is None or interface.bypass:
         return ""
@@ -75,10 +76,10 @@ def unenforced(topology: Topology, end: str, vif: Vif) -> str:
 
 
 def unexplained(domains: ObservedDomains, netlink: ObservedNetlink) -> tuple[frozenset[str], frozenset[str]]:
-    """TAPs without a domain, and UUIDs of running domains without their TAPs.
+    """Return the TAP devices without a domain, and the UUIDs of running domains with missing TAP devices.
 
-    libvirt reports a domain when it has started; its TAPs exist before, and vanish without an event where the
-    start failed.
+    libvirt reports a domain only after the domain has started. The TAP devices exist earlier, and they
+    disappear without an event if the start fails.
     """
     devices = {
         interface.device: domain.uuid
@@ -92,9 +93,10 @@ def unexplained(domains: ObservedDomains, netlink: ObservedNetlink) -> tuple[fro
 
 
 def names_other_network(topology: Topology, interface: Interface | None, source: str | None) -> bool:
-    """Check whether a joined NIC no longer names the network that the intent database records for it.
+    """Check whether a NIC that joined through a libvirt network has since moved to another network.
 
-    `source` is the libvirt network in the NIC's XML, or None if the XML is unknown.
+    `source` is the libvirt network in the NIC's XML, or None if the XML is unknown. `interface` has the
+    network that the intent database records.
     """
     if source is None or not isinstance(interface, JoinedInterface):
         return False
@@ -106,10 +108,10 @@ def moved_taps(
 ) -> frozenset[tuple[str, str]]:
     """Return each TAP device that was moved to another bridge, with its new bridge.
 
-    A TAP device counts as moved if its bridge differs from the bridge that its mark names. `virsh
-    update-device --live` moves a TAP device to the bridge of another network, and libvirt sends no event
-    (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c). A TAP device without a mark counts only if it
-    has arrived in one of our libvirt networks.
+    `virsh update-device --live` moves a TAP device to the bridge of another network, and libvirt sends no
+    event (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c). The daemon marks each TAP device that it
+    manages with the original bridge, so a different bridge reveals a move. An unmarked TAP device counts only
+    if it has arrived in a libvirt network of vswitchctl.
     """
     moved = set[tuple[str, str]]()
     for device, tap in netlink.owned.taps.items():
@@ -127,7 +129,7 @@ def moved_taps(
 
 
 def _is_detoured(netlink: ObservedNetlink, device: str) -> bool:
-    """Check whether a TAP device is in the Linux bridge of its own link. See `checksum_detour.py`."""
+    """Check whether a TAP device is in the dedicated Linux bridge that `checksum_detour.py` creates."""
     marked = netlink.owned.taps.get(device)
     bridge = netlink.owned.linux_bridges.get(marked.master) if marked is not None else None
     return marked is not None and bridge is not None and bridge.owner == marked.owner
@@ -136,7 +138,9 @@ def _is_detoured(netlink: ObservedNetlink, device: str) -> bool:
 class _Known:
     def __init__(self, domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
         self._silent = domains.silent
-        self._own_networks = {(one.uri, one.name) for one in domains.networks if is_ours(one.uuid)}
+        self._own_networks = {
+            (network.uri, network.name) for network in domains.networks if is_ours(network.uuid)
+        }
         self._netlink = netlink
         taps = {spec.owner: device for device, spec in netlink.owned.taps.items() if self._detoured(device)}
         self._ours = {
@@ -147,21 +151,21 @@ class _Known:
         self._foreign = ovs.foreign_ports
 
     def of(self, domain: Domain) -> dict[str, Vif]:
-        """The NICs of a domain by their MAC addresses."""
-        several = Counter(interface.mac for interface in domain.interfaces)
-        found = {}
+        """Return the NICs of a libvirt domain, keyed by MAC address."""
+        mac_counts = Counter(interface.mac for interface in domain.interfaces)
+        vifs = {}
         for interface in domain.interfaces:
-            if several[interface.mac] > 1:
+            if mac_counts[interface.mac] > 1:
                 reason = f"VM '{domain.name}' has more than one NIC with MAC address {interface.mac}"
-                found[interface.mac] = Vif(vm=domain.uuid, status="pending", reason=reason)
+                vifs[interface.mac] = Vif(vm=domain.uuid, status="pending", reason=reason)
             else:
-                found[interface.mac] = self._vif(domain, interface)
-        return found
+                vifs[interface.mac] = self._vif(domain, interface)
+        return vifs
 
     def _vif(self, domain: Domain, interface: DomainInterface) -> Vif:
         if interface.type not in PLUGGABLE:
-            why = BYPASSES.get(interface.type, "the NIC has no network device on this host")
-            reason = f"a NIC of type '{interface.type}' bypasses the switch: {why}"
+            explanation = BYPASSES.get(interface.type, "the NIC has no network device on this host")
+            reason = f"a NIC of type '{interface.type}' bypasses the switch: {explanation}"
             return Vif(vm=domain.uuid, status="bypasses", reason=reason)
         if not domain.active:
             reason = f"VM '{domain.name}' is not running ({domain.state})"
@@ -195,7 +199,11 @@ class _Known:
         return interface.type == "ethernet" or self._is_in_own_network(domain, interface)
 
     def _is_isolated(self, domain: Domain, interface: DomainInterface) -> bool:
-        """Whether its XML isolates it; in a network of ours, libvirt does so until the TAP is plugged."""
+        """Check whether the user has enabled port isolation in the libvirt XML of a NIC.
+
+        Isolation in a libvirt network of vswitchctl does not count. There, libvirt isolates every TAP device
+        until the daemon connects the device.
+        """
         return ISOLATED in interface.port.split() and not self._is_in_own_network(domain, interface)
 
     def _is_in_own_network(self, domain: Domain, interface: DomainInterface) -> bool:
@@ -203,7 +211,7 @@ class _Known:
 
     def _plugged(self, domain: Domain, interface: DomainInterface) -> Vif:
         device = interface.device
-        ours = self._ours.get(device)
+        marks = self._ours.get(device)
         stale = self._silent.get(domain.uri, "")
         return Vif(
             device=device,
@@ -211,7 +219,7 @@ class _Known:
             interface_id=interface.interface_id or f"{domain.name}/{interface.mac}",
             master=self._master(device),
             linux_bridge=self._original_bridge(interface),
-            ovs_bridge=ours.former if ours is not None else self._foreign.get(device, ""),
+            ovs_bridge=marks.former if marks is not None else self._foreign.get(device, ""),
             status="stale" if stale else "in-sync",
             reason=stale,
             host_checksum=interface.host_checksum,
@@ -220,7 +228,7 @@ class _Known:
             outbound=interface.outbound,
             isolated=self._is_isolated(domain, interface),
             alone=self._is_alone(domain, interface),
-            ours=ours is not None or domain.migration == "in" or self._is_taken(device),
+            ours=marks is not None or domain.migration == "in" or self._is_taken(device),
             network=interface.source if interface.type == "network" else "",
         )
 
@@ -229,11 +237,15 @@ class _Known:
         if interface.virtualport == "openvswitch":
             return ""
         if interface.bridge and interface.bridge == self._master(interface.device):
-            return _with_settings(interface.bridge, interface.port)  # The mark may be older than a move.
+            # Prefer the current bridge, because the NIC may have moved since the daemon recorded its bridge.
+            return _with_settings(interface.bridge, interface.port)
         return self._former(interface.device, interface.port) or self._declared(interface)
 
     def _is_taken(self, device: str) -> bool:
-        """Whether we took a TAP out of its Linux bridge, though its port may be gone."""
+        """Check whether the daemon has removed a TAP device from its original Linux bridge.
+
+        The result does not depend on whether the device's Open vSwitch port still exists.
+        """
         marked = self._netlink.owned.taps.get(device)
         return marked is not None and (not marked.master or self._detoured(device))
 
@@ -244,26 +256,27 @@ class _Known:
         return "" if self._detoured(device) else self._netlink.taps[device]
 
     def _former(self, device: str, port: str | None = None) -> str:
-        """The Linux bridge that it was in when we took it, by its mark; while it has none, its present one.
+        """Return the Linux bridge that a TAP device was in before the daemon took over the device.
 
-        port: its settings there, None where libvirt cannot be asked.
+        For a device that the daemon has not marked yet, return the current bridge. `port` contains the
+        settings of the bridge port, or is None if libvirt is unreachable.
         """
         marked = self._netlink.owned.taps.get(device)
         former = self._netlink.taps[device] if marked is None else marked.former
         return former if port is None else _with_settings(former.partition(" ")[0], port)
 
     def _declared(self, interface: DomainInterface) -> str:
-        """The Linux bridge that its XML names."""
-        there = interface.bridge in self._netlink.foreign_bridges
-        return _with_settings(interface.bridge, interface.port) if there else ""
+        """Return the Linux bridge and port settings from a NIC's XML, or '' if the bridge does not exist."""
+        exists = interface.bridge in self._netlink.foreign_bridges
+        return _with_settings(interface.bridge, interface.port) if exists else ""
 
     def remembered(self, reason: str) -> dict[VifKey, Vif]:
-        """Return the NICs that the marks on our ports describe, for use while libvirt does not reply.
+        """Reconstruct the NICs from the metadata on Open vSwitch ports, for use while libvirt is down.
 
-        A port survives a reboot, after which its name may belong to the TAP device of another VM. Only a TAP
-        device that has our mark is still the device for which the port was created.
+        A port survives a reboot, after which its name may belong to the TAP device of another VM. A port
+        therefore counts only if its TAP device still has the daemon's ownership mark.
         """
-        found = {}
+        vifs = {}
         for device, marks in self._ours.items():
             if device in self._netlink.owned.taps:
                 vif = Vif(
@@ -279,11 +292,14 @@ class _Known:
                     alone=self._detoured(device),
                     ours=True,
                 )
-                found[VifKey(marks.domain, marks.attached_mac)] = vif
-        return found
+                vifs[VifKey(marks.domain, marks.attached_mac)] = vif
+        return vifs
 
     def held(self, reason: str) -> dict[str, Vif]:
-        """TAPs that we put into Linux bridges: their marks name the link, and not the domain."""
+        """Return the TAP devices that the daemon has attached to Linux bridges, keyed by topology link.
+
+        The ownership mark of such a device names only the link, and not the libvirt domain.
+        """
         return {
             spec.owner.text: Vif(
                 device=device, master=spec.master, linux_bridge=spec.former, status="stale", reason=reason
@@ -294,5 +310,5 @@ class _Known:
 
 
 def _with_settings(bridge: str, port: str) -> str:
-    """A Linux bridge with the settings of the port there."""
+    """Join the name of a Linux bridge and the settings of a bridge port. Return '' if there is no bridge."""
     return f"{bridge} {port}".rstrip() if bridge else ""

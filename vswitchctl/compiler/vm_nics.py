@@ -23,7 +23,10 @@ class VmNic(NamedTuple):
 
 
 def vm_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
-    """Yield the declared and the joined NICs of a topology, including the NICs of VMs that are shut off."""
+    """Yield all VM NICs of a topology, including the NICs of VMs that are shut off.
+
+    A NIC is either declared in the topology file, or has joined through a libvirt network.
+    """
     by_name = {name: domain for domain in domains.domains for name in (domain.name, domain.uuid)}
     networks = {(network.uri, network.name): network for network in domains.networks if is_ours(network.uuid)}
     for name, node in topology.nodes.items() if by_name else ():

@@ -76,7 +76,10 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
 def outer_wiring(
     topology: Topology, facts: Facts, home: str
 ) -> tuple[TunnelEnds | None, tuple[KernelUplink, ...]]:
-    """`ends` and `uplinks` of its `Wiring`. Without hosts and uplinks no device is compiled for that."""
+    """Return the tunnel requirements of a topology, and its uplinks on the kernel datapath.
+
+    The devices are compiled only if the topology declares hosts or uplinks.
+    """
     if not topology.hosts and Uplink not in set(map(type, topology.nodes.values())):
         return None, ()
     wiring = compile_wiring(topology, facts, home)

@@ -24,16 +24,20 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Topology, Uplink
 
 HOST_END = "{} host"
-"""What the port leads to that the host uses in place of an uplink: a name that no node has."""
+"""This template builds the endpoint name of the host itself, for an uplink that the host shares.
+
+The name cannot collide with the name of a node.
+"""
 
 VLAN_HEADER = 4
-"""IEEE 802.1Q: octets a tag adds, so links between bridges carry the network's MTU and its tag."""
+"""An IEEE 802.1Q tag adds this many bytes, so links between bridges need a correspondingly larger MTU."""
 
 
 class VlanPorts(NamedTuple):
-    """Ports that hand frames of one tag over between a device and a VLAN interface, which has a patch port.
+    """The ports that pass the frames of one VLAN between a VM's NIC and its VLAN interface.
 
-    device: the port with tagged frames. far: the other end of the patch, on the same bridge.
+    `device` is the port of the NIC, which carries tagged frames. The VLAN interface is represented by a patch
+    port. `far` is the peer of that patch port, on the same bridge.
     """
 
     device: PortKey
@@ -43,14 +47,16 @@ class VlanPorts(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Wiring:
-    """netlink and ovs: the resources. ports: (bridge, the end or switch a port leads to) -> port key.
+    """The devices and ports that one topology needs on this host.
 
-    vlans: (bridge, VLAN interface) -> how its frames come and go, tagged.
-    remarks: of virtual machines with NICs that have no port now, or bypass the switch.
-    ends: what tunnels need of the host, None where there are none, or nothing is needed.
-    refused: uplinks and NICs -> what the host or guest would lose if they became ports, so they do not.
-    uplinks: those on bridges of the kernel's datapath, refused ones too.
-    bonds: (bridge, uplink) -> the port with its devices, where they are a bond; on a bridge of its own.
+    - `netlink` and `ovs` contain the resources of the kernel and of Open vSwitch.
+    - `ports` maps a bridge and a connected endpoint or switch to the port between them.
+    - `remarks` contains status reports, for example for NICs that have no port or bypass the switch.
+    - `vlans` maps a bridge and a VLAN interface to the ports that carry the tagged frames.
+    - `ends` describes what the tunnels require from the host, or is None if they require nothing.
+    - `refused` maps each uplink or NIC that gets no port to what the host or the VM would have lost.
+    - `uplinks` lists the uplinks on the kernel datapath, including refused uplinks.
+    - `bonds` maps a bridge and a bonded uplink to the bond port, which is on a separate bridge.
     """
 
     netlink: NetlinkState
@@ -65,7 +71,10 @@ class Wiring:
 
 
 def datapath_type(bridge: Bridge, facts: Facts) -> str:
-    """Datapath type of a bridge, 'system' or 'netdev'; 'auto' is the kernel's where its module is usable."""
+    """Return the datapath type of a bridge, which is 'system' or 'netdev'.
+
+    The setting 'auto' selects the kernel datapath ('system') if the kernel module is usable.
+    """
     if bridge.datapath != "auto":
         return bridge.datapath
     return "system" if facts.system_datapath else "netdev"
@@ -88,7 +97,7 @@ class WiringBuilder:
     def __init__(
         self, topology: Topology, facts: Facts, mtus: Mapping[str, int], coming: frozenset[str]
     ) -> None:
-        """coming: NICs of VMs that are on other hosts, and may migrate here."""
+        """Create an empty builder. `coming` names the NICs of VMs that may migrate to this host."""
         self.topology = topology
         self.facts = facts
         self.mtus = mtus
@@ -109,7 +118,8 @@ class WiringBuilder:
         for end in (end for link in topology.links if link.kind == "vlan" for end in link.ends):
             if topology.interface(end) is not None:
                 self.tagged[carrier_of(end)].append(end)
-        # A userspace datapath treats a partial checksum as a wrong one, wherever the frame entered.
+        # The userspace datapath treats a partial checksum as invalid, wherever the frame entered the host.
+        # Checksum offload is therefore enabled only if all bridges use the kernel datapath.
         self.tx_checksum = all(
             datapath_type(node, facts) == "system" for node in topology.nodes.values() if type(node) is Bridge
         )
@@ -122,12 +132,19 @@ class WiringBuilder:
         self.ports[bridge, towards] = key
 
     def refuse(self, entity: str, link: Owner, why: str) -> None:
-        """Leave the device of an uplink or NIC as it is: `plan` refuses it, but runs on one host alone."""
+        """Record why the device of an uplink or a NIC is not attached to its bridge.
+
+        `plan` also rejects such a device, but checks only the host on which it runs.
+        """
         self.refused[Owner(self.topology.name, entity)] = why
         self.remarks[link] = Remark("pending", why)
 
     def link_mtu(self, end: str, other: str) -> int:
-        """MTU of both ends: the endpoint's, the Linux bridge's network's, or a tagged trunk's."""
+        """Return the MTU for both ends of a link.
+
+        A link to an interface uses the interface's MTU. A link to a Linux bridge uses the MTU of that
+        bridge's network. Any other link is a trunk, which needs room for a VLAN tag.
+        """
         for name in (end, other):
             interface = self.topology.interface(name)
             if interface is not None:
@@ -139,5 +156,5 @@ class WiringBuilder:
         return self.trunk_mtu
 
     def device_name(self, end: str, other: str) -> str:
-        """The name of the device at `end`, derived from what it leads to."""
+        """Return the name of the device that connects the node `end` to its peer `other`."""
         return device_name(self.topology.name, other, end)

@@ -36,24 +36,26 @@ from vswitchctl.model.topology import (
 
 
 def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
-    """'veth', 'patch', 'uplink', 'tap' or 'vlan': what joins the two ends.
+    """Return how a link is implemented: as 'veth', 'patch', 'uplink', 'tap' or 'vlan'.
 
-    'auto' is a patch on equal datapaths. A VLAN interface of a namespace has a veth pair of its own: so the
-    kernel needs no 8021q.
+    A link of kind 'auto' uses patch ports if it connects two bridges with the same datapath type. A VLAN
+    interface of a namespace gets its own veth pair, so that the kernel does not need the 8021q module.
     """
-    a, b = (topology.nodes[split_end(end)[0]] for end in link.ends)
+    first, second = (topology.nodes[split_end(end)[0]] for end in link.ends)
     if link.kind == "vlan":
-        return "vlan" if isinstance(a, Vm) or isinstance(b, Vm) else "veth"
-    if isinstance(a, Uplink) or isinstance(b, Uplink):
+        return "vlan" if isinstance(first, Vm) or isinstance(second, Vm) else "veth"
+    if isinstance(first, Uplink) or isinstance(second, Uplink):
         return "uplink"
-    if isinstance(a, Vm) or isinstance(b, Vm):
+    if isinstance(first, Vm) or isinstance(second, Vm):
         return "tap"
     if link.kind != "auto":
         return link.kind
-    alike = (
-        isinstance(a, Bridge) and isinstance(b, Bridge) and datapath_type(a, facts) == datapath_type(b, facts)
+    same_datapath = (
+        isinstance(first, Bridge)
+        and isinstance(second, Bridge)
+        and datapath_type(first, facts) == datapath_type(second, facts)
     )
-    return "patch" if alike else "veth"
+    return "patch" if same_datapath else "veth"
 
 
 class _NamespaceLink(NamedTuple):
@@ -67,7 +69,7 @@ class _NamespaceLink(NamedTuple):
 
 
 def add_links(builder: WiringBuilder, items: Items) -> None:
-    """Add all links. Links to VMs are only recorded, for `with_vm_ports`."""
+    """Add the devices of all links. Links to VMs are only recorded, and `with_vm_ports` adds them later."""
     nodes = builder.topology.nodes
     topology, mtus, tx_checksum = builder.topology.name, builder.mtus, builder.tx_checksum
     for link in builder.topology.links:
@@ -137,7 +139,7 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
 
 
 def _has_only_vlans(builder: WiringBuilder, end: str) -> bool:
-    """Whether it names an interface of a namespace that only has VLAN interfaces."""
+    """Check whether `end` names a namespace interface that is only the parent of VLAN interfaces."""
     node = builder.topology.nodes[split_end(end)[0]]
     return isinstance(node, Namespace) and builder.topology.interface(end) is None
 
@@ -151,31 +153,31 @@ def _wait_for(builder: WiringBuilder, link: Link, owner: Owner, missing: Remark)
 
 
 def _add_patch(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    name = {end: builder.device_name(end, other) for end, other in link.ways}
-    for end, other in link.ways:
-        builder.add_port(end, other, name[end], OvsPortSpec(owner, "patch", name[other]))
+    port_names = {end: builder.device_name(end, peer) for end, peer in link.ways}
+    for end, peer in link.ways:
+        builder.add_port(end, peer, port_names[end], OvsPortSpec(owner, "patch", port_names[peer]))
 
 
 def _add_veth(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    ends = [_veth_end(builder, end, other) for end, other in link.ways]
+    ends = [_veth_end(builder, end, peer) for end, peer in link.ways]
     first, second = sorted(ends, key=lambda end: (end.namespace, end.name))
     builder.netlink.veths[owner.text] = VethSpec(owner, first, second)
-    for end, other in link.ways:
+    for end, peer in link.ways:
         if isinstance(builder.topology.nodes.get(end), Bridge):
-            builder.add_port(end, other, builder.device_name(end, other), OvsPortSpec(owner))
+            builder.add_port(end, peer, builder.device_name(end, peer), OvsPortSpec(owner))
 
 
 def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
-        linux = isinstance(builder.topology.nodes[end], LinuxBridge)
-        # Packets from the host or a guest through a Linux bridge may lack a checksum, too.
-        leaves = linux and isinstance(builder.topology.nodes.get(other), Bridge)
+        is_linux_bridge = isinstance(builder.topology.nodes[end], LinuxBridge)
+        # Packets that the host or a VM sends through a Linux bridge may have incomplete checksums.
+        leads_to_ovs = is_linux_bridge and isinstance(builder.topology.nodes.get(other), Bridge)
         return VethEnd(
             ROOT,
             builder.device_name(end, other),
             builder.link_mtu(end, other),
-            master=end if linux else None,
-            tx_checksum=builder.tx_checksum or not leaves,
+            master=end if is_linux_bridge else None,
+            tx_checksum=builder.tx_checksum or not leads_to_ovs,
         )
     return _namespace_end(builder.topology.name, end, interface, builder.mtus, builder.tx_checksum)

@@ -21,7 +21,8 @@ from vswitchctl.topology.queries.routing import default_gateways, lone_gateways
 
 def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
     owner = Owner(builder.topology.name, f"nodes/{name}")
-    if isinstance(node, Namespace):  # most are, and `isinstance` is slow for others
+    # Test for a namespace first. Most nodes are namespaces, and a failing `isinstance` check is slow.
+    if isinstance(node, Namespace):
         _add_namespace(builder, name, node, owner)
     elif isinstance(node, Bridge):
         listens = parse_server_address(node.openflow).passive if node.openflow is not None else ""

@@ -12,28 +12,32 @@ from vswitchctl.model.topology import Bridge, Link, Uplink
 
 
 def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    for end, other in link.ways:
+    for end, bridge_name in link.ways:
         node = builder.topology.nodes.get(end)
         if not isinstance(node, Uplink):
             continue
-        bridge = builder.topology.nodes[other]
+        bridge = builder.topology.nodes[bridge_name]
         datapath = datapath_type(bridge, builder.facts) if isinstance(bridge, Bridge) else ""
         members = node.interfaces
         if datapath == "system":
-            devices = [KernelUplink(end, node, other, device) for device in node.interfaces]
+            devices = [KernelUplink(end, node, bridge_name, device) for device in node.interfaces]
             builder.uplinks += devices
-            left = {one.device: why for one in devices if (why := _hindrance(builder, one)) is not None}
-            if left:
-                builder.refuse(f"nodes/{end}", owner, "; ".join(next(iter(left.values()))))
-            members = tuple(device for device in node.interfaces if device not in left)
+            conflicts = {
+                candidate.device: conflict
+                for candidate in devices
+                if (conflict := _hindrance(builder, candidate)) is not None
+            }
+            if conflicts:
+                builder.refuse(f"nodes/{end}", owner, "; ".join(next(iter(conflicts.values()))))
+            members = tuple(device for device in node.interfaces if device not in conflicts)
             if not members:
                 continue
             if node.shared_with_host:
                 _add_host_port(builder, devices[0])
-        uplink = UplinkAttachment(end, node, other, datapath, members, owner)
+        uplink = UplinkAttachment(end, node, bridge_name, datapath, members, owner)
         features = load_hooks(CompileHooks).values()
         if not any(hooks.attach_uplink(builder, uplink) for hooks in features if hooks.attach_uplink):
-            builder.add_port(other, end, members[0], OvsPortSpec(owner))
+            builder.add_port(bridge_name, end, members[0], OvsPortSpec(owner))
 
 
 def _hindrance(builder: WiringBuilder, at: KernelUplink) -> Hindrance | None:
@@ -42,9 +46,10 @@ def _hindrance(builder: WiringBuilder, at: KernelUplink) -> Hindrance | None:
 
 
 def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
-    """Give the host a port of the bridge in place of the uplink's device, with the same MTU.
+    """Give the host a bridge port that replaces the uplink's device and has the same MTU.
 
-    A veth pair, and no internal port: that would go with the bridge, and the host's addresses with it.
+    The port is a veth pair. An internal port would be deleted together with the bridge, and the host would
+    lose its addresses.
     """
     device, owner = at.device, Owner(builder.topology.name, f"nodes/{at.name}")
     mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500

@@ -17,7 +17,10 @@ from vswitchctl.topology.graph.mtu import longest, too_long
 
 
 def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
-    """`fixed` with the TAPs of virtual machines. The rest is shared with it, so it must not change."""
+    """Return the devices of `fixed` together with the TAP devices and ports of the VMs.
+
+    The result shares data with `fixed`, so the caller must not modify that data.
+    """
     builder = copy(fixed)
     builder.facts = replace(fixed.facts, vms=vms)
     builder.netlink = replace(fixed.netlink, taps={})
@@ -34,8 +37,9 @@ def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
         builder.netlink = replace(
             builder.netlink,
             linux_bridges=fixed.netlink.linux_bridges
-            | {way.bridge: way.bridge_spec for way in builder.detours},
-            veths=fixed.netlink.veths | {way.pair.owner.text: way.pair for way in builder.detours},
+            | {devices.bridge: devices.bridge_spec for devices in builder.detours},
+            veths=fixed.netlink.veths
+            | {devices.pair.owner.text: devices.pair for devices in builder.detours},
         )
     builder.vlans = {}
     for link, owner in fixed.vlan_links:
@@ -54,25 +58,25 @@ def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
 
 
 def _former(vif: Vif, wanted: str) -> str:
-    """The Linux bridge that a TAP is returned to.
+    """Return the Linux bridge to which a TAP device goes back when the daemon releases the device.
 
-    That is the former one, or another that libvirt has put it into since we took it.
+    This is the original bridge, unless libvirt has since moved the device to another bridge.
     """
-    same = vif.master in ("", wanted, vif.linux_bridge.partition(" ")[0])
-    return vif.linux_bridge if same else vif.master
+    is_unmoved = vif.master in ("", wanted, vif.linux_bridge.partition(" ")[0])
+    return vif.linux_bridge if is_unmoved else vif.master
 
 
 def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    """Make libvirt's TAP our port, and take it out of the bridge that libvirt put it in."""
-    for end, other in link.ways:
+    """Move a VM's TAP device from the bridge that libvirt chose to the bridge that the topology declares."""
+    for end, bridge in link.ways:
         name, mac = split_end(end)
         node = builder.topology.nodes[name]
         if not isinstance(node, Vm):
             continue
         vif = builder.facts.vms.vif(VifKey(node.domain, mac))
         if end in builder.coming and not vif.ours:
-            continue  # it is not on this host, or another domain of that name is
-        in_linux = isinstance(builder.topology.nodes[other], LinuxBridge)
+            continue  # The VM is not on this host. A local domain with the same name is a different VM.
+        in_linux = isinstance(builder.topology.nodes[bridge], LinuxBridge)
         if in_linux and not vif.device:
             vif = builder.facts.vms.held.get(owner.text, vif)
         lost = "" if in_linux else _lost(builder, end, vif)
@@ -80,34 +84,35 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.refuse(f"interfaces/{end}", owner, lost)
             continue
         if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
-            # The NIC has no port until the intent database has recorded the move.
+            # The NIC has moved to another network, and gets no port until the intent database records the
+            # move.
             builder.netlink.taps[vif.device] = TapSpec(owner, _former(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
         elif vif.device and not in_linux:
             marks = VifMarks(vif.interface_id, mac, vif.vm, node.domain, vif.ovs_bridge)
             port, master = vif.device, ""
             if needs_detour(vif) and not builder.tx_checksum:
-                mtu = max(vif.mtu, builder.link_mtu(end, other))
-                builder.detours.append(detour(builder.topology.name, end, other, owner, mtu))
+                mtu = max(vif.mtu, builder.link_mtu(end, bridge))
+                builder.detours.append(detour(builder.topology.name, end, bridge, owner, mtu))
                 port, master = builder.detours[-1].port, builder.detours[-1].bridge
             builder.netlink.taps[vif.device] = TapSpec(owner, _former(vif, master), master)
-            builder.add_port(other, end, port, OvsPortSpec(owner, vif=marks))
+            builder.add_port(bridge, end, port, OvsPortSpec(owner, vif=marks))
         elif vif.device:
-            vif = _tap_in_linux_bridge(builder, vif, other, owner)
+            vif = _tap_in_linux_bridge(builder, vif, bridge, owner)
         _remark(builder, end, owner, vif, lost)
 
 
 def _lost(builder: WiringBuilder, end: str, vif: Vif) -> str:
-    """Protection that a NIC loses on Open vSwitch, and that of its VLAN interfaces."""
-    found = (
-        describe_losses(lost_protection(builder.topology, one, vif)) for one in (end, *builder.tagged[end])
+    """Describe the libvirt protections that a NIC or its VLAN interfaces lose on Open vSwitch."""
+    descriptions = (
+        describe_losses(lost_protection(builder.topology, name, vif)) for name in (end, *builder.tagged[end])
     )
-    return next(filter(None, found), "")
+    return next(filter(None, descriptions), "")
 
 
 def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    """Give a guest's VLAN interface a port of its own, to which the TAP's port hands its frames over."""
-    for end, other in link.ways:
+    """Add a patch port for a VM's VLAN interface. The port receives the VLAN's frames from the TAP port."""
+    for end, bridge in link.ways:
         name, interface = split_end(end)
         node = builder.topology.nodes[name]
         if not isinstance(node, Vm):
@@ -116,18 +121,18 @@ def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         if end in builder.coming and not vif.ours:
             continue
         _remark(builder, end, owner, vif, "")
-        device = builder.ports.get((other, carrier_of(end)))
+        device = builder.ports.get((bridge, carrier_of(end)))
         if device is None:
             continue
-        near, far = builder.device_name(other, end), builder.device_name(end, other)
-        builder.add_port(other, end, near, OvsPortSpec(owner, "patch", far))
+        near, far = builder.device_name(bridge, end), builder.device_name(end, bridge)
+        builder.add_port(bridge, end, near, OvsPortSpec(owner, "patch", far))
         tagged = Owner(builder.topology.name, f"interfaces/{end}")
-        builder.ovs.ports[PortKey(other, far)] = OvsPortSpec(tagged, "patch", near)
-        builder.vlans[other, end] = VlanPorts(device, PortKey(other, far), tag_of(interface))
+        builder.ovs.ports[PortKey(bridge, far)] = OvsPortSpec(tagged, "patch", near)
+        builder.vlans[bridge, end] = VlanPorts(device, PortKey(bridge, far), tag_of(interface))
 
 
 def _remark(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) -> None:
-    """Remark on the link and the interface of a NIC that has no port now, or bypasses the switch."""
+    """Record the status of a NIC's link and interface, for example if the NIC has no port."""
     if vif.status != "in-sync":
         builder.remarks[link] = Remark(vif.status, vif.reason)
     interface = builder.topology.interface(end)
@@ -140,23 +145,29 @@ def _remark(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) 
 
 
 def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: str) -> Remark | None:
-    """lost: protection that it has lost, or would lose, as `describe_losses`."""
+    """Return the status and the warnings of a NIC, or None if there is nothing to report.
+
+    `lost` describes the libvirt protections that the NIC has lost or would lose on Open vSwitch.
+    """
     unprotected = unenforced(builder.topology, end, vif)
     if unprotected:
         return Remark("failed", f"{unprotected}; {ENFORCEABLE}")
     if vif.status != "in-sync":
         return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost)))
-    long = "; ".join(too_long(vif.mtu, network, builder.mtus[network]) or ())
-    reason = join_sentences((long, f"{lost} ({UNPLUGGED})" if lost else ""))
+    mtu_warning = "; ".join(too_long(vif.mtu, network, builder.mtus[network]) or ())
+    reason = join_sentences((mtu_warning, f"{lost} ({UNPLUGGED})" if lost else ""))
     return Remark("in-sync", reason) if reason else None
 
 
 def _tap_in_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:
-    """A TAP that libvirt itself puts there is left as it is, without a mark."""
+    """Attach a TAP device to a Linux bridge, and return the state of the NIC.
+
+    If libvirt itself attaches the device to that bridge, the daemon neither changes nor marks the device.
+    """
     if vif.ovs_bridge:
-        where = vif.ovs_bridge.partition(" ")[0]
+        ovs_bridge = vif.ovs_bridge.partition(" ")[0]
         reason = (
-            f"libvirt has attached the NIC's TAP device to Open vSwitch bridge '{where}'; link the "
+            f"libvirt has attached the NIC's TAP device to Open vSwitch bridge '{ovs_bridge}'; link the "
             "interface to an Open vSwitch bridge instead of a Linux bridge"
         )
         return replace(vif, status="pending", reason=reason)
