@@ -1,4 +1,4 @@
-"""Checks of groups, ACLs, and the interfaces that name them: rules that cannot be enforced are refused."""
+"""Validate groups, ACLs and the interfaces that use ACLs, and reject rules that cannot be enforced."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends
 MAX_CACHED_TOPOLOGIES = 64
 
 PORTLESS = ("sctp", 132)
-"""SCTP: conntrack of the userspace datapath tracks its addresses and not its ports."""
+"""For SCTP, connection tracking in the userspace datapath considers the addresses and ignores the ports."""
 
 IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
-"""Headers of IPv6 before a packet's protocol, RFC 8200 section 4.1. Open vSwitch reads past them."""
+"""These protocol numbers are IPv6 extension headers (RFC 8200 section 4.1), which Open vSwitch skips."""
 
 
 def groups(subject: Subject) -> Iterator[Issue]:
-    """Members exist and are of one tenant; an empty group would match nothing."""
+    """Check that no group is empty, and that the members of each group exist and belong to one tenant."""
     for name, group in subject.groups.items():
         yield from _group(subject, group, ("groups", name))
 
@@ -73,7 +73,7 @@ def _endpoint(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
 
 
 def rules(subject: Subject) -> Iterator[Issue]:
-    """Every rule names what exists, and can match something."""
+    """Check that every ACL rule refers to existing objects and can match a packet."""
     for name, acl in subject.acls.items():
         yield from _acl(subject, acl, ("acls", name))
 
@@ -136,41 +136,47 @@ def _rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:
-    """An interface with ACLs is on Open vSwitch, and its ACLs are of its own tenant and in order."""
+    """Check the ACLs of each interface.
+
+    The interface must be linked to an Open vSwitch bridge. Its rules may refer only to reachable tenants, and
+    stateless rules must come before stateful rules.
+    """
     if subject.changed_policy is not None:
         yield from _users_of_changed_acls(subject, subject.changed_policy)
         return
-    nodes, first = subject.topology.nodes, Subject(subject.topology, subject.broken)
-    wrong = {
+    nodes, trial_subject = subject.topology.nodes, Subject(subject.topology, subject.broken)
+    invalid_keys = {
         _alike(placed.node, placed.interface)
         for placed in _different(nodes)
-        if any(True for _ in interface_acls(first, placed, (*placed.path, "acls")))
+        if any(True for _ in interface_acls(trial_subject, placed, (*placed.path, "acls")))
     }
-    for placed in placed_interfaces(nodes, lambda *one: _alike(*one) in wrong) if wrong else ():
+    for placed in (
+        placed_interfaces(nodes, lambda *pair: _alike(*pair) in invalid_keys) if invalid_keys else ()
+    ):
         yield from interface_acls(subject, placed, (*placed.path, "acls"))
     yield from _behind_linux_bridges(subject)
 
 
 def _alike(node: Namespace | Vm, interface: Interface) -> tuple[str, str, tuple[str, ...]]:
-    """Interfaces of which this is the same have the same issues."""
+    """Return a key that is equal for interfaces whose ACL checks have the same result."""
     return node.tenant, interface.network, interface.acls
 
 
 def _with_different_acls(nodes: Mapping[str, Node]) -> tuple[Placed, ...]:
-    """The first of all interfaces with ACLs that are alike."""
-    found: dict[tuple[str, str, tuple[str, ...]], Placed] = {}
+    """Return one representative interface for each combination of tenant, network and ACL list."""
+    representatives: dict[tuple[str, str, tuple[str, ...]], Placed] = {}
     for placed in placed_interfaces(
-        nodes, lambda node, one: bool(one.acls) and _alike(node, one) not in found
+        nodes, lambda node, interface: bool(interface.acls) and _alike(node, interface) not in representatives
     ):
-        found[_alike(placed.node, placed.interface)] = placed
-    return tuple(found.values())
+        representatives[_alike(placed.node, placed.interface)] = placed
+    return tuple(representatives.values())
 
 
 _different: Final = Latest(_with_different_acls)
 
 
 def interface_acls(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
-    """The ACLs of one interface. path: where they stand."""
+    """Check the ACL list of one interface. `path` is the position of that list in the topology file."""
     for name in placed.interface.acls:
         yield from subject.unknown("acls", name, path)
     if len(placed.interface.acls) > MAX_ACLS:
@@ -206,14 +212,14 @@ def _users_of_changed_acls(subject: Subject, changed: Iterable[tuple[str, str]])
 def _foreign(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
     for name in dict.fromkeys(placed.interface.acls):
         for rule in subject.topology.acls.get(name, ()):
-            other = _peer_tenant(subject, rule.peer)
-            if other is not None and other not in _reachable_tenants(subject, placed):
+            peer_tenant = _peer_tenant(subject, rule.peer)
+            if peer_tenant is not None and peer_tenant not in _reachable_tenants(subject, placed):
                 yield Issue(
                     path,
                     (
                         f"ACL '{name}' cannot be used in tenant '{placed.node.tenant}'. A rule of the "
                         f"ACL refers to {', '.join(map(' '.join, rule.peer.named.items()))}, which "
-                        f"belongs to a different tenant, '{other}'"
+                        f"belongs to a different tenant, '{peer_tenant}'"
                     ),
                     "use a peer of the same tenant, because tenants are isolated from each other",
                 )
@@ -221,7 +227,7 @@ def _foreign(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
 
 
 def _reachable_tenants(subject: Subject, placed: Placed) -> set[str]:
-    """The interface's own tenant, and those that a router of its network connects."""
+    """Return the tenant of an interface, and the tenants that the router of its network connects."""
     name = subject.routers.get(placed.interface.network)
     router = subject.topology.routers.get(name or "")
     return {placed.node.tenant} | (set() if router is None else {router.tenant, *router.connects})
@@ -236,7 +242,10 @@ def _peer_tenant(subject: Subject, peer: Peer) -> str | None:
 
 
 def _stateless_first(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
-    """Stateless rules are matched before conntrack, so they cannot come after a stateful one."""
+    """Check that no stateless rule follows a stateful rule of the same direction.
+
+    The switch always matches stateless rules first, before connection tracking.
+    """
     stateful: dict[str, str] = {}
     for name in placed.interface.acls:
         for number, rule in enumerate(subject.topology.acls.get(name, ()), 1):
@@ -255,9 +264,13 @@ def _stateless_first(subject: Subject, placed: Placed, path: Path) -> Iterator[I
 
 
 def routed_peers(subject: Subject) -> Iterator[Issue]:
-    """Peers without addresses are matched by their MAC, which no routed packet carries."""
+    """Report rules whose peer is in a routed network but has no IP address.
+
+    Such a peer is matched by its MAC address, which the router rewrites.
+    """
     routers = subject.routers
-    valid_peers = set[Peer]()  # Many rules may name the same large group.
+    # Check each valid peer only once, because many rules may name the same large group.
+    valid_peers = set[Peer]()
     for name, acl in subject.acls.items() if routers else ():
         for number, rule in enumerate(acl):
             if rule.peer in valid_peers:

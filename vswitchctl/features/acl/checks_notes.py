@@ -12,7 +12,7 @@ from vswitchctl.topology.loading.marked_data import Path, path_text, place_in
 from vswitchctl.topology.notes import policy_users, unused_note
 
 MAX_NAMED_RULES: Final = 4
-"""A note names at most this number of the rules that hide a rule."""
+"""A note about an unreachable ACL rule lists at most this many of the earlier rules that hide the rule."""
 
 
 def _note(topology: Topology, sources: Mapping[str, str], path: Path, message: str, remedy: str) -> Finding:
@@ -85,7 +85,7 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
         details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
         return f"rule {rule.position + 1}{other_acl} ({details})"
 
-    # If the list must be shortened, it keeps the rules with the opposite action.
+    # If the note cannot list all earlier rules, prefer the rules whose action contradicts the hidden rule.
     named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
     names = [name_of(rule) for rule in named]
     if len(hidden.hidden_by) > len(named):

@@ -42,7 +42,10 @@ def _interface_acls(
 
 @step(_interface_acls, port_numbers)
 def _port_acls(interfaces: tuple[dict[str, PortAcl], set[str]], ports: PortNumbers) -> dict[str, PortAcl]:
-    """Return the ACLs of the ports. A missing zone is an error, because the port would not be filtered."""
+    """Return the ACLs of each port.
+
+    Raise KeyError if a port has ACLs but no conntrack zone, because the port would not be filtered.
+    """
     acls, without_zone = interfaces
     for _, end in ports if without_zone else ():
         if end in without_zone:

@@ -1,4 +1,4 @@
-"""Compiles ACLs to sets of rules, with addresses in place of names, for the flows. Pure."""
+"""Compile ACLs into rule sets in which the names of peers are resolved to addresses."""
 
 from __future__ import annotations
 
@@ -29,14 +29,17 @@ FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
 
 
 Known = tuple[tuple[object, ...], AclRule]
-"""A rule, with what it was made of."""
+"""A cache entry consists of the inputs of an ACL rule and the rule that was compiled from these inputs."""
 
 
 class _KnownSet(NamedTuple):
-    """A compiled set. made_of: its number, the places of its rules, and its ACLs. groups: that rules name.
+    """A cached rule set, together with the inputs from which the set was compiled.
 
-    conjunctions: the numbers of its rules where each is the hash of its own name; None after a collision.
-    rules: by ACL and place.
+    - `made_of` contains the number of the set, the sequence numbers of the rules, and the ACLs.
+    - `groups` contains the groups to which the rules refer.
+    - `conjunctions` contains the OpenFlow conjunction IDs, which are hashes of the rules' names. The value is
+      None after a hash collision.
+    - `rules` contains the cached rules, keyed by ACL and sequence number.
     """
 
     made_of: tuple[object, ...]
@@ -46,7 +49,7 @@ class _KnownSet(NamedTuple):
     acl_set: AclSet
 
     def holds(self, made_of: tuple[object, ...], topology: Topology) -> bool:
-        """Whether the set is made of the same."""
+        """Check whether the cached rule set is still valid, which is the case if no input has changed."""
         return (
             self.made_of[:2] == made_of[:2]
             and same(self.made_of[2:], made_of[2:])
@@ -55,7 +58,7 @@ class _KnownSet(NamedTuple):
 
 
 class AclSets:
-    """Incremental compiler of ACLs: unchanged sets, rules and peers stay the same objects."""
+    """Compiles ACLs incrementally, and reuses the objects of unchanged rule sets, rules and peers."""
 
     def __init__(self) -> None:
         self._ends: tuple[object, ...] = ()
@@ -66,28 +69,31 @@ class AclSets:
     def __call__(
         self, topology: Topology, numbers: Mapping[Names, int], places: Places = NO_PLACES
     ) -> tuple[AclSet, ...]:
-        """The sets in the order of `numbers`, which must be of this topology; so must `places`."""
-        ends = topology.name, topology.nodes, topology.networks
-        moved = not same(self._ends, ends)
-        if moved:
-            self._ends, self._peers = ends, {}
+        """Return one compiled rule set for each list of ACLs in `numbers`, in the same order.
+
+        `numbers` and `places` must belong to `topology`.
+        """
+        layout = topology.name, topology.nodes, topology.networks
+        layout_changed = not same(self._ends, layout)
+        if layout_changed:
+            self._ends, self._peers = layout, {}
         conjunctions, sets = Numbers(), dict[Names, _KnownSet]()
         for names, number in numbers.items():
-            standing = tuple(tuple(places_in(topology.acls, places, name)) for name in names)
-            made_of = number, standing, *(topology.acls[name] for name in names)
-            known = self._sets.get(names)
+            rule_places = tuple(tuple(places_in(topology.acls, places, name)) for name in names)
+            inputs = number, rule_places, *(topology.acls[name] for name in names)
+            cached = self._sets.get(names)
             if (
-                known is None
-                or moved
-                or not known.holds(made_of, topology)
-                or not conjunctions.take(known.conjunctions)
+                cached is None
+                or layout_changed
+                or not cached.holds(inputs, topology)
+                or not conjunctions.take(cached.conjunctions)
             ):
-                known = self._set(topology, names, made_of, standing, conjunctions)
-            sets[names] = known
+                cached = self._set(topology, names, inputs, rule_places, conjunctions)
+            sets[names] = cached
         self._sets = sets
-        found = tuple(known.acl_set for known in sets.values())
-        if not same(self._found, found):
-            self._found = found
+        acl_sets = tuple(cached.acl_set for cached in sets.values())
+        if not same(self._found, acl_sets):
+            self._found = acl_sets
         return self._found
 
     def _set(
@@ -98,46 +104,51 @@ class AclSets:
         standing: tuple[tuple[int, ...], ...],
         conjunctions: Numbers,
     ) -> _KnownSet:
-        """Compile a set; rules that are made of the same are kept."""
-        former, rules, groups = (
+        """Compile a list of ACLs into a rule set. Reuse each cached rule whose inputs have not changed."""
+        previous, rules, groups = (
             self._sets.get(names),
             dict[tuple[str, int], Known](),
             dict[str, Group | None](),
         )
-        found, own = set[int](), True
+        conjunction_ids, is_collision_free = set[int](), True
         for rank, (name, numbers) in enumerate(zip(names, standing, strict=True)):
             for rule, place in zip(topology.acls[name], numbers, strict=True):
                 number = conjunctions.of(*names, name, place)
-                found.add(number)
-                own &= number == hashed(*names, name, place)
+                conjunction_ids.add(number)
+                is_collision_free &= number == hashed(*names, name, place)
                 inputs = rule, self._terms(topology, rule.peer), number
-                known = former.rules.get((name, place)) if former is not None else None
-                if known is None or known[0] != inputs:
-                    known = inputs, _rule(topology, name, rank, place, *inputs)
-                rules[name, place] = known
+                cached = previous.rules.get((name, place)) if previous is not None else None
+                if cached is None or cached[0] != inputs:
+                    cached = inputs, _rule(topology, name, rank, place, *inputs)
+                rules[name, place] = cached
                 if rule.peer.group is not None:
                     groups[rule.peer.group] = topology.groups.get(rule.peer.group)
-        made = tuple(rule for _, rule in rules.values())
-        acl_set = None if former is None else former.acl_set
-        if acl_set is None or acl_set.number != made_of[0] or not same(acl_set.rules, made):
-            acl_set = AclSet(cast(int, made_of[0]), Owner(topology.name, f"acls/{names[0]}"), made)
-        return _KnownSet(made_of, groups, frozenset(found) if own else None, rules, acl_set)
+        compiled_rules = tuple(rule for _, rule in rules.values())
+        acl_set = None if previous is None else previous.acl_set
+        if acl_set is None or acl_set.number != made_of[0] or not same(acl_set.rules, compiled_rules):
+            acl_set = AclSet(cast(int, made_of[0]), Owner(topology.name, f"acls/{names[0]}"), compiled_rules)
+        return _KnownSet(
+            made_of, groups, frozenset(conjunction_ids) if is_collision_free else None, rules, acl_set
+        )
 
     def _terms(self, topology: Topology, peer: Peer) -> tuple[AddressTerm, ...] | None:
-        """The addresses of a peer, None for any; cached while its group is the same."""
+        """Return the addresses of a rule's peer, or None if the rule matches any address.
+
+        The result stays cached while the peer's group is unchanged.
+        """
         if not peer.named:
             return None
         group = topology.groups.get(peer.group) if peer.group is not None else None
-        known = self._peers.get(peer)
-        if known is None or known[0] is not group:
-            self._peers[peer] = known = group, tuple(distinct(peer_terms(topology, peer)))
-        return known[1]
+        cached = self._peers.get(peer)
+        if cached is None or cached[0] is not group:
+            self._peers[peer] = cached = group, tuple(distinct(peer_terms(topology, peer)))
+        return cached[1]
 
 
 def acl_rules(topology: Topology, acl: str) -> Iterator[AclRule]:
-    """The rules of one ACL by itself. The topology is valid."""
-    (alone,) = AclSets()(topology, {(acl,): 0})
-    return iter(alone.rules)
+    """Return the compiled rules of a single ACL. The topology must be valid."""
+    (acl_set,) = AclSets()(topology, {(acl,): 0})
+    return iter(acl_set.rules)
 
 
 def _rule(
@@ -169,7 +180,7 @@ def _rule(
 
 
 def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
-    """The addresses that a peer stands for; none where its network or group has none."""
+    """Yield the addresses that a rule's peer matches. A network or group may have no addresses."""
     ((kind, name),) = peer.named.items()
     if kind == "cidr":
         yield _term(address_range(name))
@@ -182,7 +193,7 @@ def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
 
 
 def _endpoint(topology: Topology, end: str) -> Iterator[AddressTerm]:
-    """An interface by its declared addresses; by its MAC where it declares none."""
+    """Yield the declared IP addresses of an interface, or its MAC address if it has no IP address."""
     interface = topology.interface(end)
     if interface is not None and interface.ip:
         yield from map(_term, map(host_range, interface.ip))
@@ -195,10 +206,13 @@ def _term(found: Range) -> AddressTerm:
 
 
 def distinct(terms: Iterable[AddressTerm]) -> list[AddressTerm]:
-    """Sorted, without those inside another. Adjacent ones are not merged, so adding one changes no other."""
-    kept: list[AddressTerm] = []
-    for term in sorted(set(terms), key=lambda t: (t.family, t.value, t.mask)):
-        last = kept[-1] if kept else None
+    """Return the sorted prefixes, omitting each prefix that another prefix contains.
+
+    Adjacent prefixes are not merged, so that adding an address does not change its neighbours.
+    """
+    outermost: list[AddressTerm] = []
+    for term in sorted(set(terms), key=lambda prefix: (prefix.family, prefix.value, prefix.mask)):
+        last = outermost[-1] if outermost else None
         inside = (
             last is not None
             and last.family == term.family
@@ -206,5 +220,5 @@ def distinct(terms: Iterable[AddressTerm]) -> list[AddressTerm]:
             and term.value & last.mask == last.value
         )
         if not inside:
-            kept.append(term)
-    return kept
+            outermost.append(term)
+    return outermost

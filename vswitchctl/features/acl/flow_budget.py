@@ -1,4 +1,4 @@
-"""Number of flows that ACLs need, counted before compilation, and its limit. Pure."""
+"""Count and limit the flows that ACLs need, before the flows are built."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text
 
 MAX_FLOWS_PER_ACL = 10_000
-"""Maximum flows of an ACL on a bridge: replacing all of them still fits one atomic bundle (20,000)."""
+"""An ACL may have at most this many flows on a bridge.
+
+Replacing all of these flows takes 20,000 changes, which still fit in one atomic OpenFlow bundle.
+"""
 
 
 MAX_ACL_FLOWS = 1_000_000
@@ -26,7 +29,10 @@ MAX_ACL_FLOWS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class AclCost:
-    """Number of an ACL's flows on a bridge that uses it, by rule; once for each set of ACLs with it."""
+    """The number of flows that each rule of an ACL needs on a bridge.
+
+    A bridge needs these flows once for each distinct ACL list that contains the ACL.
+    """
 
     name: str
     rules: tuple[int, ...]
@@ -44,18 +50,18 @@ def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     addresses are counted under the key 0.
     """
     verdicts = 3 if rule.logs_opening else 1
-    found, conjunctive = 0, False
+    flows, conjunctive = 0, False
     for family in rule.families_apart:
-        peers = 1 if rule.peers is None else sum(peer_families[one] for one in {0, family})
+        peers = 1 if rule.peers is None else sum(peer_families[version] for version in {0, family})
         ports = len(rule.ports) if rule.ports else 1
-        both = peers > 1 and ports > 1
-        conjunctive |= both
-        found += peers + ports if both else peers * ports * verdicts
-    return found + conjunctive * verdicts
+        needs_conjunction = peers > 1 and ports > 1
+        conjunctive |= needs_conjunction
+        flows += peers + ports if needs_conjunction else peers * ports * verdicts
+    return flows + conjunctive * verdicts
 
 
 def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[AclCost, ...]:
-    """The cost of each ACL, or of each of `names`, in the order of the file. The topology is valid."""
+    """Return the flow counts of the ACLs in `names`, or of all ACLs. The topology must be valid."""
     chosen = topology.acls if names is None else names
     # Many rules may name one large group, so the addresses of each peer are compiled and counted once.
     compile_sets, families = AclSets(), dict[Peer, Counter[int]]()
@@ -72,21 +78,24 @@ def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[A
 
 
 def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Iterator[Finding]:
-    """A finding for each ACL over the limit. place: where a path of the topology was written."""
+    """Yield an error for each ACL that needs too many flows.
+
+    `place` returns the file and the line of an entry in the topology.
+    """
     for cost in costs:
         if cost.flows > MAX_FLOWS_PER_ACL:
-            worst = max(range(len(cost.rules)), key=cost.rules.__getitem__)
+            largest = max(range(len(cost.rules)), key=cost.rules.__getitem__)
             path: Path = ("acls", cost.name)
-            at, costly = place(path), place((*path, worst))
-            rule = f"{worst + 1} ({costly})" if costly != at else f"{worst + 1}"
+            acl_place, rule_place = place(path), place((*path, largest))
+            rule = f"{largest + 1} ({rule_place})" if rule_place != acl_place else f"{largest + 1}"
             yield Finding(
                 "error",
-                at.file,
-                at.line,
+                acl_place.file,
+                acl_place.line,
                 path_text(path),
                 (
                     f"the ACL needs {cost.flows} flows, but the limit is {MAX_FLOWS_PER_ACL}. "
-                    f"Rule {rule} is the largest rule and needs {cost.rules[worst]} flows"
+                    f"Rule {rule} is the largest rule and needs {cost.rules[largest]} flows"
                 ),
                 (
                     "combine individual addresses into subnets, and combine individual ports into port "
@@ -104,7 +113,7 @@ def _measure_acls(topology: Topology) -> Usage:
     if sum(len(interface.acls) for interface in filtered.values()) * MAX_FLOWS_PER_ACL <= MAX_ACL_FLOWS:
         return Usage()  # Even if every ACL has the maximum size, the sum is within the limit.
     attached, hosts = wires(topology).attached, placement(topology)
-    uses = {(attached[one.network].get(end, ""), one.acls) for end, one in filtered.items()}
+    uses = {(attached[interface.network].get(end, ""), interface.acls) for end, interface in filtered.items()}
     costs = {cost.name: cost.flows for cost in acl_costs(topology)}
     host_flows, acl_flows = Counter[str | None](), Counter[str]()
     for bridge, names in sorted(uses):

@@ -1,8 +1,8 @@
 """Find the ACL rules that no packet reaches, because earlier rules match all of their packets.
 
-The search takes one packet that a rule matches, and looks up the first rule that matches this packet. If that
-is the rule itself, the rule is not hidden. Otherwise the search removes all packets of the earlier rule and
-continues with the remaining packets. Most rules therefore need only one lookup. The module is pure.
+The search picks one packet that a rule matches, and looks up the first rule that matches this packet. If the
+lookup finds the same rule, the rule is not hidden. Otherwise, the search removes all packets of the earlier
+rule and continues with the remaining packets. Most rules therefore need only one lookup.
 """
 
 from __future__ import annotations
@@ -89,7 +89,10 @@ class _Search:
         self._steps_left = BASE_STEPS + STEPS_PER_RULE * sum(map(len, topology.acls.values()))
 
     def hiding_rules(self, rule_id: RuleId, earlier_acls: Sequence[str]) -> set[RuleId]:
-        """Return the rules that hide a rule if its ACL follows `earlier_acls`, or else an empty set."""
+        """Return the earlier rules that together hide a rule, or an empty set if a packet can reach it.
+
+        `earlier_acls` lists the ACLs that are evaluated before the ACL of the rule.
+        """
         rule = self._acls[rule_id.acl][rule_id.position]
         hiding = set[RuleId]()
         for version in ip_versions(rule):
@@ -106,7 +109,10 @@ class _Search:
     def _covering_rules(
         self, rule_id: RuleId, earlier_acls: Sequence[str], version: int, addresses: Ranges
     ) -> set[RuleId] | None:
-        """Return earlier rules that match the rule's packets of these peers, or None if a packet remains."""
+        """Return earlier rules that together match all packets of a rule for the given peer addresses.
+
+        Return None if at least one of these packets reaches the rule.
+        """
         rule, peers = self._acls[rule_id.acl][rule_id.position], self._peers[version]
         remaining = [(addresses, services(rule))] if addresses else []
         covering = set[RuleId]()
@@ -121,7 +127,8 @@ class _Search:
             )
             if earlier_id is None:
                 return None
-            # If the rule only extends earlier rules, a test of its last packet shows that sooner.
+            # Also test the rule's highest address and port. This ends the search early if the rule extends
+            # the ranges of earlier rules.
             last_packet = open_peers[-1][1], open_services[-1][1]
             if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
                 return None
@@ -147,7 +154,7 @@ class _Search:
                 self._indexes[key] = _AclIndex(self._acls[acl], rule.direction, version, self._peers[version])
             index = self._indexes[key]
             candidates = (1 << (rule_id.position if acl == rule_id.acl else len(self._acls[acl]))) - 1
-            # The switch matches stateless rules first, so a stateful rule cannot hide one.
+            # The switch matches stateless rules first, so a stateful rule cannot hide a stateless rule.
             matching = index.matching(
                 address, service, candidates if rule.stateful else candidates & index.stateless
             )

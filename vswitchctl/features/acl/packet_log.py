@@ -1,7 +1,8 @@
-"""ACL logging: packets that matched a rule, as lines in the daemon's log and as events in its journal.
+"""Write the packets that match a logging ACL rule to the daemon's log and to the event journal.
 
-The switch punts a copy of each such packet (`Opcode.LOG`) with the cookie of the rule, within the share of
-the packet's tenant. This module limits the lines of each rule and tenant, and counts the lines it leaves out.
+The switch sends a copy of each such packet to the daemon (`Opcode.LOG`), together with the rule's cookie. The
+copies count against the packet-in limit of the packet's tenant. This module limits the rate of log lines for
+each rule and tenant, and counts the suppressed lines.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ LOG = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Logged:
-    """A rule that logs. interfaces: by their conntrack zone."""
+    """An ACL rule with logging enabled. `interfaces` maps conntrack zones to interface names."""
 
     topology: str
     acl: str
@@ -40,7 +41,10 @@ class _Logged:
 
 
 class _Rate:
-    """Token bucket of one second's lines, as the committed one of RFC 2697. left_out: since the last line."""
+    """A token bucket that holds one second of log lines, like the committed bucket of RFC 2697.
+
+    `left_out` counts the lines that were suppressed since the last written line.
+    """
 
     def __init__(self, now: float) -> None:
         self._tokens: float | None = None
@@ -59,9 +63,10 @@ class _Rate:
 
 
 class AclLog:
-    """Thread-safe. read: the stored topologies, the same object until something changes.
+    """Logs the packets that match ACL rules. The class is thread-safe.
 
-    clock: seconds, for rates alone. journal: where lines are written down.
+    `read` returns the stored topologies, and must return the same object until they change. `clock` returns
+    the time in seconds, and is used only for rate limiting. `journal` stores the log lines.
     """
 
     def __init__(
@@ -79,7 +84,7 @@ class AclLog:
         self._last = 0
 
     def note(self, packet: PacketIn) -> tuple[PacketOut, ...]:
-        """Log a packet-in of a rule; nothing is sent back. Called by the thread of packet-ins."""
+        """Log a packet that matched an ACL rule, and send no reply. The packet-in thread calls this."""
         logged = self._rule(packet.cookie)
         if logged is not None and logged.rule.log is not None:
             now = self._clock()
@@ -90,9 +95,10 @@ class AclLog:
         return ()
 
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
-        """Lines of a number above `after`; waits for one for up to `timeout` seconds.
+        """Return the log lines with a number above `after`. Wait up to `timeout` seconds for a new line.
 
-        Numbers begin anew with the daemon: one that is not reached yet stands for the beginning.
+        The numbering restarts with the daemon. If `after` is higher than the latest number, all lines are
+        therefore returned.
         """
         if after > self._last:
             after = 0
@@ -101,7 +107,7 @@ class AclLog:
         return tuple(line for line in lines if line.number > after)
 
     def _rule(self, number: int) -> _Logged | None:
-        """The rule of a cookie. While the database cannot be read, rules are what they were."""
+        """Return the ACL rule with this cookie. Use the cached rules if the database cannot be read."""
         try:
             intent = self._read()
         except VswitchctlError as error:
@@ -142,7 +148,10 @@ def _line(event: EventView) -> AclLogLine:
 
 
 def line_text(line: AclLogLine) -> str:
-    """key=value pairs; texts of the topology in quotes and escaped, so that none forges a line."""
+    """Format an ACL log line as key=value pairs.
+
+    Free text from the topology is quoted and escaped, so that such text cannot forge a log line.
+    """
     return _pairs(line.topology, line.model_dump(exclude={"number", "time", "topology"}))
 
 
@@ -162,8 +171,8 @@ def _logged_rules(intent: Intent) -> dict[int, _Logged]:
     rules = {}
     for name, stored in intent.items():
         interfaces = {zone: end for end, zone in stored.zones.items()}
-        for acl, number, rule, mark in rules_of(stored.topology, stored.places):
+        for acl, number, rule, cookie in rules_of(stored.topology, stored.places):
             if rule.log is not None:
                 source = stored.source(f"acls/{acl}", number)
-                rules[mark] = _Logged(name, acl, number, rule, interfaces, source)
+                rules[cookie] = _Logged(name, acl, number, rule, interfaces, source)
     return rules

@@ -1,4 +1,4 @@
-"""Represent the packets that an ACL rule matches as ranges of numbers. The module is pure.
+"""Represent the packets that an ACL rule matches as ranges of numbers.
 
 For one IP version, a rule matches the product of two sets: its peers and its services. A service is an IP
 protocol together with a destination port or an ICMP type.
@@ -28,13 +28,12 @@ FRAGMENT: Final = 1 << 16
 SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
 
 SYMBOLS: Final = 1 << 128
-"""The first of the numbers that represent interfaces whose address the file does not state."""
+"""Numbers above this value are symbols, which are placeholders for interfaces without a declared address."""
 
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
 MAX_ADDRESSES: Final = 200_000
-"""After this many addresses have been read, each further peer is represented by one symbol. Such a peer is
-compared only by its name."""
+"""After this many addresses have been resolved, the peers of further rules are compared only by name."""
 
 _first, _last = itemgetter(0), itemgetter(1)
 
@@ -68,7 +67,8 @@ def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
             position = high + 1
         if position <= last:
             outside.append((position, last))
-    steps = 1 + len(inside) + len(outside) + len(ranges) // 100  # Copying a range is much cheaper.
+    # Copying a range is much cheaper than splitting it, so 100 copied ranges count as one step.
+    steps = 1 + len(inside) + len(outside) + len(ranges) // 100
     return tuple(inside), (*ranges[:start], *outside, *ranges[stop:]), steps
 
 
@@ -77,7 +77,7 @@ def ip_versions(rule: Rule) -> tuple[int, ...]:
 
 
 def services(rule: Rule) -> Ranges:
-    """Return the services that the rule matches."""
+    """Return the protocols and ports (or ICMP types) that a rule matches, encoded as ranges of numbers."""
     return _services(rule.protocol, rule.ports, rule.icmp_type, rule.stateful)
 
 
@@ -114,11 +114,10 @@ class PeerAddresses:
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
-        """Maps the size of a prefix, and then its first address, to the numbers of the peers that contain the
-        prefix."""
+        """This index finds the peers that contain a prefix, by the prefix's size and first address."""
         self._containing: dict[int, frozenset[int]] = {}
         self.steps = 0
-        """The work that lookups have done since the caller last reset this counter."""
+        """This counter measures the work of address lookups since the caller last reset the counter."""
         for rules in topology.acls.values():
             for rule in rules:
                 if rule.peer not in self._numbers:
@@ -128,18 +127,18 @@ class PeerAddresses:
         return self._numbers[peer]
 
     def matched(self, peer_number: int) -> Ranges:
-        """Return the addresses and symbols that the peer is certain to match."""
+        """Return the addresses and the address placeholders that a rule's peer is certain to match."""
         return self._matched[peer_number]
 
     def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
-        """Return one or two sets of ranges that describe the peer.
+        """Return one or two alternative sets of address ranges that describe a rule's peer.
 
-        Rules that cover either set cover the peer.
+        Earlier rules match the whole peer if they match all ranges of either set.
         """
         return self._alternatives[peer_number]
 
     def containing(self, address: int) -> frozenset[int]:
-        """Return the numbers of the peers that match an address or a symbol."""
+        """Return the numbers of the peers that match an address or an address placeholder."""
         if address not in self._containing:
             self._containing[address] = frozenset().union(
                 *(prefixes.get(address - address % size, ()) for size, prefixes in self._by_size.items())
@@ -165,7 +164,7 @@ class PeerAddresses:
             self._by_size[last - first + 1].setdefault(first, []).append(number)
 
     def _prefixes(self, peer: Peer) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-        """Yield each prefix or symbol of the peer, together with a range that is certain to contain it."""
+        """Yield each prefix or address placeholder of a peer, with a range that is certain to contain it."""
         topology = self._topology
         subnets = [peer.cidr] if peer.cidr is not None else []
         if peer.network is not None:
@@ -189,7 +188,10 @@ class PeerAddresses:
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-        """Pair the symbol that represents VMs which join by name with each subnet of the VMs' network."""
+        """Pair an address placeholder with each subnet in which the real address may be.
+
+        The placeholder `symbol` represents VMs that join a network through libvirt.
+        """
         subnets = self._topology.networks[name.partition("/")[0]].subnets
         return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]
 

@@ -37,12 +37,15 @@ _ONE_WAY = (
     "if the other direction of the connection takes a different path, allow the traffic with rules that "
     "have 'stateful: false'"
 )
-"""A connection is invalid to conntrack where it sees the packets of one direction alone."""
+"""Conntrack considers a connection invalid if it sees the packets of only one direction."""
 _REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
 _REJECTS = re.compile(
     rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
 )
-"""A packet-in that has the daemon answer the sender; behind a rule there may be others."""
+"""This pattern matches the packet-in action that makes the daemon send a rejection to the sender.
+
+A rule may also cause other packet-ins, for example for logging.
+"""
 
 
 def _outbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
@@ -57,7 +60,7 @@ def _inbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 
 
 def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
-    """Return the stage for the steps that a packet takes through the ACL tables of one direction."""
+    """Return the trace stage that summarizes a packet's path through the inbound or outbound ACL tables."""
     kind: StageKind = "inbound-acl" if inbound else "outbound-acl"
     rules = [number for number in steps if context.walk.steps[number].table in (ACL_FROM.id, ACL_TO.id)]
     number = context.dropping_step if context.dropping_step in steps else (rules or steps)[-1]
@@ -81,7 +84,7 @@ def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -
 
 
 def _without_rule(context: Context, number: int, end: str, direction: str) -> str:
-    """Explain a decision of the ACL tables that no rule of the file made."""
+    """Explain an ACL verdict that comes from a default or from the connection state, and not from a rule."""
     step = context.walk.steps[number]
     names = context.names(number).sets.get(context.walk.register(ACL_SET, number), "").split(" + ")
     acls = f"ACL {' or '.join(names)} on {end}" if any(names) else f"the ACLs of {end}"
@@ -107,7 +110,7 @@ def _explain_drop(drop: Drop) -> Decision:
     path = walk.way_to(last)
     number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
     step = walk.steps[number]
-    # A packet-in of the rule itself is for its log; one of a later table, to answer the sender.
+    # Search only the commit tables for a reject action. A packet-in in the rule's own table is for logging.
     actions = [
         action
         for index in path

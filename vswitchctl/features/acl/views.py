@@ -21,7 +21,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.vm_references import tenant_of
 
 Counts = Mapping[int, tuple[int, int]]
-"""Cookie -> packets and bytes."""
+"""This type maps a flow cookie to its packet count and byte count."""
 
 
 def acl_summary_views(stored: Stored) -> Iterator[AclView]:
@@ -38,16 +38,16 @@ def acl_summary_views(stored: Stored) -> Iterator[AclView]:
 
 
 def group_views(stored: Stored) -> Iterator[GroupView]:
-    """Every group, in the order of the file."""
+    """Yield the API view of every group, in the order of the topology file."""
     topology = stored.topology
-    naming: dict[str, dict[str, None]] = defaultdict(dict)
+    acls_by_group: dict[str, dict[str, None]] = defaultdict(dict)
     for acl, rules in topology.acls.items():
         for rule in rules:
-            naming[rule.peer.group or ""][acl] = None
+            acls_by_group[rule.peer.group or ""][acl] = None
     for name, group in topology.groups.items():
         yield GroupView(
             **declared_fields(stored, "groups", name, group), tenant=_tenant(topology, group.members),
-            members=group.members, addresses=group.addresses, acls=tuple(naming[name]),
+            members=group.members, addresses=group.addresses, acls=tuple(acls_by_group[name]),
         )  # fmt: skip
 
 
@@ -58,7 +58,7 @@ def _tenant(topology: Topology, members: Iterable[str]) -> str:
 
 
 def rule_words(rule: Rule) -> str:
-    """What a rule matches: 'tcp 80, 443 from group clients'."""
+    """Describe the packets that a rule matches, for example 'tcp 80, 443 from group clients'."""
     words = [str(rule.protocol)]
     if rule.ports:
         words.append(", ".join(map(str, rule.ports)))
@@ -72,13 +72,13 @@ def rule_words(rule: Rule) -> str:
 
 
 def acl_views(stored: Stored, counts: Counts) -> Iterator[AclRuleView]:
-    """Every rule of a topology, in the order of the file."""
-    for acl, number, rule, mark in rules_of(stored.topology, stored.places):
-        packets, octets = counts.get(mark, (0, 0))
+    """Yield the API view of every ACL rule with its counters, in the order of the topology file."""
+    for acl, number, rule, cookie in rules_of(stored.topology, stored.places):
+        packets, byte_count = counts.get(cookie, (0, 0))
         yield AclRuleView(
             topology=stored.topology.name, acl=acl, number=number, direction=rule.direction,
             action=rule.action, words=rule_words(rule), description=rule.description,
-            packets=packets, bytes=octets, source=stored.source(f"acls/{acl}", number),
+            packets=packets, bytes=byte_count, source=stored.source(f"acls/{acl}", number),
         )  # fmt: skip
 
 
@@ -90,7 +90,10 @@ class AclCounterService:
         self._loop = loop
 
     def rules(self, topology: str | None = None) -> tuple[AclRuleView, ...]:
-        """Every rule of every topology, or of one, with its counters. Raises NotFound, Unreachable."""
+        """Return the ACL rules of one topology or of all topologies, with their counters.
+
+        Raise NotFound for an unknown topology, and Unreachable if the data cannot be read.
+        """
         intent = self._read_intent()
         names = sorted(intent) if topology is None else [find(intent, topology).topology.name]
         selected = [intent[name] for name in names]
@@ -98,14 +101,14 @@ class AclCounterService:
         return tuple(view for stored in selected for view in acl_views(stored, counts))
 
     def _counts(self, topologies: Collection[str]) -> dict[int, tuple[int, int]]:
-        """(packets, bytes) by cookie in the tables of rules, on the bridges of these topologies."""
-        packets, octets = Counter[int](), Counter[int]()
-        last = self._loop.snapshot().last_pass
-        for bridge, spec in sorted(last.desired.ovs.bridges.items()):
+        """Return the packet and byte counts of each ACL cookie, summed over the topologies' bridges."""
+        packets, byte_counts = Counter[int](), Counter[int]()
+        last_pass = self._loop.snapshot().last_pass
+        for bridge, spec in sorted(last_pass.desired.ovs.bridges.items()):
             if spec.owner.topology in topologies:
-                for cookie, (rule_counts, size) in (
+                for cookie, (packet_count, byte_count) in (
                     self._loop.at(bridge).openflow.counts(bridge, RULE_TABLES).items()
                 ):
-                    packets[cookie] += rule_counts
-                    octets[cookie] += size
-        return {cookie: (packets[cookie], octets[cookie]) for cookie in packets}
+                    packets[cookie] += packet_count
+                    byte_counts[cookie] += byte_count
+        return {cookie: (packets[cookie], byte_counts[cookie]) for cookie in packets}
