@@ -10,7 +10,7 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 
 
 def bonds(subject: Subject) -> Iterator[Issue]:
-    """A bond has several interfaces, on a host with a daemon."""
+    """Check that each bond lists its interfaces, is not shared with the host and is on no remote switch."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink | Lan):
             continue
@@ -29,12 +29,12 @@ def bonds(subject: Subject) -> Iterator[Issue]:
             remedy = "create a Linux bond on the host, and use its name, for example 'interface: bond0'"
             yield Issue(("nodes", name, "shared_with_host"), message, remedy)
     for wired in subject.wired:
-        for end, node, other in wired.nodes:
-            bridge = subject.topology.nodes.get(other)
-            far = isinstance(bridge, Bridge) and bridge.switch is not None
-            if far and isinstance(node, Uplink) and node.bonded:
+        for end, node, peer in wired.nodes:
+            bridge = subject.topology.nodes.get(peer)
+            is_remote = isinstance(bridge, Bridge) and bridge.switch is not None
+            if is_remote and isinstance(node, Uplink) and node.bonded:
                 message = (
-                    f"cannot create a bond on bridge '{other}', because the bridge is on a remote switch "
+                    f"cannot create a bond on bridge '{peer}', because the bridge is on a remote switch "
                     "that runs no vswitchctl daemon"
                 )
                 remedy = (

@@ -1,10 +1,12 @@
-"""Compile bonded uplinks: a bridge for each bond, joined to the topology's by a patch port. Pure.
+"""Compile each bonded uplink into a dedicated bridge with a patch port to the topology's bridge.
 
-In Open vSwitch every member of a bond is an OpenFlow port, and the bond decides only about frames that the
-NORMAL action forwards (output_normal and is_admissible in ofproto/ofproto-dpif-xlate.c). So a bond is on a
-bridge that does nothing else: there Open vSwitch itself chooses the member, drops copies that come in by a
-backup, negotiates LACP, and tells physical switches about MACs after a failover. For the topology's bridge
-the patch port is the uplink. It costs nothing in the datapath, where the flows of both bridges are one.
+In Open vSwitch, every member of a bond is an OpenFlow port. The bonding logic applies only to frames that the
+NORMAL action forwards (output_normal and is_admissible in ofproto/ofproto-dpif-xlate.c). Each bond therefore
+gets its own bridge. On that bridge, Open vSwitch selects the member, drops duplicates from backup members,
+negotiates LACP and announces MAC addresses after a failover.
+
+The topology's bridge uses the patch port as its uplink. The extra bridge adds no forwarding cost, because the
+datapath merges the flows of both bridges.
 """
 
 from __future__ import annotations
@@ -22,11 +24,11 @@ from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import Bond, device_name
 
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}
-"""Seconds that a bond's bridge remembers a MAC, by mode.
+"""This table gives the MAC ageing time of a bond's bridge in seconds, for each bond mode.
 
-After a failover Open vSwitch announces those it remembers. But balance-slb takes a frame from a MAC that it
-remembers on our side for its own copy, unless it is a gratuitous ARP: so a VM that has migrated away may be
-heard only when its MAC has aged out.
+After a failover, Open vSwitch announces the MAC addresses that it still remembers. The mode balance-slb needs
+a short time, because it drops inbound frames from a locally learned MAC address as duplicates, except
+gratuitous ARP. The frames of a VM that has migrated away may therefore be dropped until its entry expires.
 """
 
 
@@ -39,9 +41,10 @@ def add_bond(
     node: Owner,
     link: Owner,
 ) -> None:
-    """Add the bridge of a bond, and both ends of the patch. node, link: owners.
+    """Add the bridge of a bond, the bond port and the two patch ports to the desired state.
 
-    members: without those that the host uses itself, so that the others go on carrying the uplink.
+    `node` and `link` are the topology entities that own these resources. `members` omits the devices that the
+    host itself uses, so that the uplink keeps working with the remaining devices.
     """
     mode = bond.mode
     peer = PortKey(ports.bridge, device_name(node.topology, ports.patch.bridge, node.entity))

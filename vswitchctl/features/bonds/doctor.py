@@ -14,14 +14,15 @@ _finding = partial(FindingView, area="switch", check="bonds")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Silent where there are none."""
+    """Report each faulty bond, or confirm that all bonds work. Report nothing if the host has no bonds."""
     for owner, bond in sorted(facts.bonds.items()):
         if bond.fault is not None:
-            found, remedy = bond.fault
+            problem, remedy = bond.fault
             stored = facts.intent.get(owner.topology)
             yield _finding(
-                level="warning" if any(one.up for one in bond.members) else "error",
-                found=f"{owner.entity}: {found}", remedy=remedy, topology=owner.topology, entity=owner.entity,
+                level="warning" if any(member.up for member in bond.members) else "error",
+                found=f"{owner.entity}: {problem}", remedy=remedy,
+                topology=owner.topology, entity=owner.entity,
                 source=None if stored is None else stored.source(owner.entity),
             )  # fmt: skip
     if facts.bonds and not any(bond.fault for bond in facts.bonds.values()):

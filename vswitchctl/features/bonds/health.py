@@ -21,7 +21,7 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 NEGOTIATION_TIMEOUT: Final = scaled(4.0)
-"""A member has this many seconds to find its partner. The short timeout of IEEE 802.1AX is 3 seconds."""
+"""A bond member has this many seconds to find its LACP partner. IEEE 802.1AX's short timeout is 3 s."""
 
 
 class LacpNegotiations(Watcher):
@@ -35,7 +35,9 @@ class LacpNegotiations(Watcher):
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         remote_loops = () if self._loop.remote is None else self._loop.remote.loops()
         passes = (after, *(loop.snapshot().last_pass for loop in remote_loops))
-        self.record({key: bond for done in passes if done.ovs for key, bond in done.ovs.bonds.items()})
+        self.record(
+            {key: bond for last_pass in passes if last_pass.ovs for key, bond in last_pass.ovs.bonds.items()}
+        )
 
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:
         """Record the state of all bonds.
@@ -52,7 +54,7 @@ class LacpNegotiations(Watcher):
             }
 
     def is_negotiating(self, bond: PortKey, member: str) -> bool:
-        """Check whether a member without a partner has come up only recently."""
+        """Check whether a bond member came up so recently that it may still find its LACP partner."""
         with self._lock:
             return time.monotonic() < self._up_since.get((bond, member), inf) + NEGOTIATION_TIMEOUT
 
@@ -66,8 +68,8 @@ def judge_bond(
     """Return the health of a bond. `negotiating` names the members that may still find their partner."""
     view, bond_name = uplink_view(uplink), f"{uplink.name} of {describe_place(uplink.place)}"
     failed = {name: state for name, state in states.items() if state is not LinkState.UP}
-    silent = [name for name in (bond.without_partner if bond else ()) if name not in failed]
-    refused = ", ".join(name for name in silent if name not in negotiating)
+    without_partner = [name for name in (bond.without_partner if bond else ()) if name not in failed]
+    refused = ", ".join(name for name in without_partner if name not in negotiating)
     if failed:
         details = ", and ".join(f"{name} {state.value}" for name, state in failed.items())
         name, state = next(iter(failed.items()))
@@ -86,13 +88,13 @@ def judge_bond(
             reason=(
                 f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so only "
                 "one member carries traffic"
-                if len(silent) == len(states)
+                if len(without_partner) == len(states)
                 else f"bond {bond_name} receives no LACP packets from the physical switch on {refused}, so "
                 "the bond has lost capacity"
             ),
             remedy=f"{LACP_REMEDY[0].upper()}{LACP_REMEDY[1:]}.",
         )
-    if silent:
+    if without_partner:
         return view(health=Health.UNCHECKED, reason=f"bond {bond_name} is still negotiating LACP")
     return view(health=Health.OK)
 
