@@ -1,4 +1,4 @@
-"""Interfaces that have reached their limit of conntrack entries."""
+"""Report the interfaces that have reached their limit of conntrack entries."""
 
 from __future__ import annotations
 
@@ -16,11 +16,14 @@ SETTINGS = {
     "netdev": "ovs-appctl dpctl/ct-set-maxconns SIZE",
     "system": "sysctl -w net.netfilter.nf_conntrack_max=SIZE",
 }
-"""What raises the limit of the whole table, by type of datapath."""
+"""These commands raise the size of the conntrack table, for each datapath type."""
 
 
 def full_interface(owner: Owner, zone: ZoneCount, datapath: str, source: str | None) -> FindingView:
-    """source: 'file:line' of the interface, where known."""
+    """Return the warning for an interface that has reached its connection limit.
+
+    `source` is the 'file:line' at which the interface is declared, if known.
+    """
     end = owner.entity.partition("/")[2]
     return FindingView(
         area="switch",

@@ -1,9 +1,11 @@
-"""Ends connections (conntrack entries) that a change leaves without a rule or translation that allows them.
+"""End the tracked connections that the ACLs or NAT rules no longer allow after a topology change.
 
-Packets from the side that opened a connection are checked against the current rules, and mark the connection
-where these deny it (`openflow_apps/acl/`). With TCP that side always sends, for it acknowledges; with UDP
-it may be silent for ever. So after a change of policy these streams are looked up in conntrack, and marked
-here. Translated ones (NAT) are deleted: see `outdated_translations`.
+The switch checks packets from the initiator of a connection against the current ACLs, and marks a denied
+connection as ended (`openflow_apps/acl/`). A TCP initiator always sends acknowledgements, but a UDP initiator
+may never send again. After a policy change, this module therefore finds the denied UDP connections in
+conntrack and marks them.
+
+Connections with an outdated NAT translation are deleted (see `features/nat/outdated_connections.py`).
 """
 
 from __future__ import annotations
@@ -36,75 +38,92 @@ LOG = logging.getLogger(__name__)
 
 
 ZonesByAcls = Mapping[Acls, Mapping[int, str]]
-"""List of ACLs -> conntrack zone -> the endpoint that has them."""
+"""This type maps each list of ACLs to the interfaces that use the list, keyed by conntrack zone."""
 
 
 def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
-    """Of the endpoints on a host."""
-    here, found = nodes_at(stored, host), defaultdict[Acls, dict[int, str]](dict)
+    """Return the conntrack zones and names of a host's interfaces, grouped by their list of ACLs."""
+    local_nodes, zones = nodes_at(stored, host), defaultdict[Acls, dict[int, str]](dict)
     for end, zone in stored.zones.items():
         interface = stored.topology.interface(end)
-        if interface is not None and interface.acls and split_end(end)[0] in here:
-            found[interface.acls][zone] = end
-    return found
+        if interface is not None and interface.acls and split_end(end)[0] in local_nodes:
+            zones[interface.acls][zone] = end
+    return zones
 
 
 def tightened(before: Topology | None, now: Topology, zones: ZonesByAcls) -> dict[int, str]:
-    """Zone -> endpoint with rules that may allow less than before. before: None where that is not known."""
-    same = before is not None and _peers(before) == _peers(now)
+    """Return the interfaces whose ACLs may have become stricter, keyed by conntrack zone.
+
+    `before` is the previous topology, or None if the previous topology is unknown.
+    """
+    same_peers = before is not None and _peers(before) == _peers(now)
     changed = {
         name
         for name, rules in now.acls.items()
         if before is None
         or before.acls.get(name) != rules
-        or (not same and any(rule.peer.named.keys() - {"cidr"} for rule in rules))
+        or (not same_peers and any(rule.peer.named.keys() - {"cidr"} for rule in rules))
     }
-    found = dict[int, str]()
+    affected = dict[int, str]()
     for acls, ends in zones.items():
         if before is None or not changed.isdisjoint(acls):
-            found.update(ends)
-        elif not same:
-            had = ((zone, end, before.interface(end)) for zone, end in ends.items())
-            found.update((zone, end) for zone, end, former in had if former is None or former.acls != acls)
-    return found
+            affected.update(ends)
+        elif not same_peers:
+            old_interfaces = ((zone, end, before.interface(end)) for zone, end in ends.items())
+            affected.update(
+                (zone, end) for zone, end, old in old_interfaces if old is None or old.acls != acls
+            )
+    return affected
 
 
 def _peers(topology: Topology) -> tuple[object, ...]:
-    """What a rule's peer can name. Tuples compare the same objects without looking into them."""
+    """Return the sections of a topology to which an ACL rule can refer.
+
+    The result is a tuple, because a tuple comparison skips elements that are the same object.
+    """
     return topology.groups, topology.networks, topology.nodes
 
 
 def revoked(
     topology: Topology, ends: Mapping[int, str], connections: Iterable[Connection]
 ) -> Iterator[Connection]:
-    """Connections that an endpoint's current rules would not let begin. ends: conntrack zone -> endpoint."""
-    # Both on demand: most changes meet no stream.
+    """Yield the connections that the current ACLs would deny as new connections.
+
+    `ends` maps each conntrack zone to its interface.
+    """
+    # Evaluate the ACLs lazily, because most changes affect no open UDP connection.
     rulings_of, by_mac = cache(partial(Rulings, topology)), cache(partial(_knows_macs, topology))
-    for one in connections:
-        end = ends.get(one.zone)
+    for connection in connections:
+        end = ends.get(connection.zone)
         interface = None if end is None else topology.interface(end)
-        if interface is None or one.mark & ENDED or by_mac(interface.acls):
+        if interface is None or connection.mark & ENDED or by_mac(interface.acls):
             continue
         rulings = rulings_of()
-        inward = not one.mark & FROM_PORT
-        version, peer = parsed(one.original.source if inward else one.original.destination)
-        traffic = Traffic("", version, NUMBERS[one.protocol], one.original.destination_port)
+        inward = not connection.mark & FROM_PORT
+        version, peer = parsed(connection.original.source if inward else connection.original.destination)
+        traffic = Traffic("", version, NUMBERS[connection.protocol], connection.original.destination_port)
         ruling = rulings.opens(interface.acls, traffic, inward=inward, peer=rulings.bits(version, peer))
         if not ruling.passes:
-            yield one
+            yield connection
 
 
 def _knows_macs(topology: Topology, acls: Acls) -> bool:
-    """Whether a rule of them has a peer without addresses: flows match the MAC, which conntrack lacks."""
+    """Check whether a rule of these ACLs has a peer without an IP address.
+
+    Flows match such a peer by its MAC address, which conntrack entries do not contain.
+    """
     for rule in (rule for acl in acls for rule in topology.acls[acl]):
-        found = map(topology.interface, peer_ends(topology, rule.peer))
-        if any(one is None or not one.ip for one in found):
+        interfaces = map(topology.interface, peer_ends(topology, rule.peer))
+        if any(interface is None or not interface.ip for interface in interfaces):
             return True
     return False
 
 
 class RevokedConnections(Worker, Watcher):
-    """Checks connections after each pass that changed a topology's generation or members. Thread-safe."""
+    """A thread-safe worker that ends the connections which a topology no longer allows.
+
+    The worker runs after a topology was edited, and after VMs have joined or left its networks.
+    """
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:
         super().__init__("revoked connections", self._look)
@@ -117,71 +136,87 @@ class RevokedConnections(Worker, Watcher):
         )
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
+        """Wake the worker if the reconcile pass has applied a new version of a topology."""
         if _versions(before) != _versions(after):
             self.wake()
 
     def _look(self) -> None:
-        """End denied streams and outdated translations. Raises Unreachable, ApplyError to be retried."""
-        made = _versions(self._loop.snapshot().last_pass)
+        """End denied UDP connections, and connections with an outdated NAT translation.
+
+        The worker tries again if this method raises Unreachable or ApplyError.
+        """
+        applied = _versions(self._loop.snapshot().last_pass)
         intent = {
-            name: one for name, one in self._read().items() if made.get(name) == (one.generation, one.members)
+            name: stored
+            for name, stored in self._read().items()
+            if applied.get(name) == (stored.generation, stored.members)
         }
         for name, stored in intent.items():
-            former = self._seen.get(name)
-            is_edited = former is None or former.generation != stored.generation
-            if is_edited or (former is not None and former.members != stored.members):
-                before = None if former is None else former.topology
+            previous = self._seen.get(name)
+            is_edited = previous is None or previous.generation != stored.generation
+            if is_edited or (previous is not None and previous.members != stored.members):
+                before = None if previous is None else previous.topology
                 if is_edited or _has_joining_peers(stored.topology):
                     zones = self._zones[name](stored, self._loop.host)
                     self._end(stored, tightened(before, stored.topology, zones))
                 self._end_translated(stored, before)
             self._seen[name] = stored
-        for name in self._seen.keys() - made.keys():
+        for name in self._seen.keys() - applied.keys():
             del self._seen[name], self._zones[name]
 
     def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
         if not zones:
             return
-        for kind, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
-            table = Conntrack(kind, bridge, self._loop.openflow, self._appctl)
-            found = defaultdict[int, list[Connection]](list)
-            for one in revoked(stored.topology, zones, connections_in(zones, kind, self._appctl, "udp")):
-                found[one.zone].append(one._replace(mark=one.mark | ENDED))
-            for zone, some in found.items():
-                table.inject(zone, some)
-                about_end = about(Owner(stored.topology.name, f"interfaces/{zones[zone]}"))
-                LOG.info("ended %d UDP connections that the ACLs no longer allow", len(some), extra=about_end)
+        for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
+            table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
+            ended = defaultdict[int, list[Connection]](list)
+            for connection in revoked(
+                stored.topology, zones, connections_in(zones, datapath, self._appctl, "udp")
+            ):
+                ended[connection.zone].append(connection._replace(mark=connection.mark | ENDED))
+            for zone, connections in ended.items():
+                table.inject(zone, connections)
+                log_context = about(Owner(stored.topology.name, f"interfaces/{zones[zone]}"))
+                LOG.info(
+                    "ended %d UDP connections that the ACLs no longer allow",
+                    len(connections),
+                    extra=log_context,
+                )
 
     def _end_translated(self, stored: Stored, before: Topology | None) -> None:
         changed = changed_translations(before, stored.topology)
-        routers = {stored.zones[f"routers/{name}"]: (name, found) for name, found in changed}
+        routers = {stored.zones[f"routers/{name}"]: (name, translations) for name, translations in changed}
         if not routers or not nodes_at(stored, self._loop.host):
             return
-        for kind, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
-            table = Conntrack(kind, bridge, self._loop.openflow, self._appctl)
+        for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
+            table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
             ended = defaultdict[int, list[Connection]](list)
-            for one in connections_in(routers, kind, self._appctl):
-                if one.zone in routers and not routers[one.zone][1].has(one):
-                    ended[one.zone].append(one)
-            for zone, some in ended.items():
-                table.end(zone, some)
-                router = about(Owner(stored.topology.name, f"routers/{routers[zone][0]}"))
+            for connection in connections_in(routers, datapath, self._appctl):
+                if connection.zone in routers and not routers[connection.zone][1].has(connection):
+                    ended[connection.zone].append(connection)
+            for zone, connections in ended.items():
+                table.end(zone, connections)
+                log_context = about(Owner(stored.topology.name, f"routers/{routers[zone][0]}"))
                 LOG.info(
-                    "ended %d connections that used an outdated NAT translation", len(some), extra=router
+                    "ended %d connections that used an outdated NAT translation",
+                    len(connections),
+                    extra=log_context,
                 )
 
 
 def _has_joining_peers(topology: Topology) -> bool:
-    """Return whether the addresses of a rule's peer depend on the VMs that have joined by name."""
+    """Check whether an ACL rule refers to VMs that join a network through libvirt."""
     peers = {rule.peer for rules in topology.acls.values() for rule in rules}
     return any(peer.portgroup or any(map(parse_reference, peer_members(topology, peer))) for peer in peers)
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
-    """Return the generation and the members of each topology that the pass has verified."""
+    """Return the version of each topology that a reconcile pass has verified.
+
+    A version consists of the generation number and the NICs that have joined through libvirt.
+    """
     return {
-        name: (one.generation, one.members)
-        for name, one in last.outcomes.items()
-        if one.verified and not one.gone
+        name: (outcome.generation, outcome.members)
+        for name, outcome in last.outcomes.items()
+        if outcome.verified and not outcome.gone
     }

@@ -1,4 +1,4 @@
-"""Background work of conntrack: end revoked connections, limit zones and accept small fragments."""
+"""Create the workers that end denied connections, limit conntrack zones and allow small IP fragments."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Let ACLs and NAT on the userspace datapath pass the fragments of a path with a small MTU.
+"""Lower the minimum IP fragment size of the userspace datapath, so that ACLs and NAT work with small MTUs.
 
-ovs-vswitchd forgets the setting when it ends, and with the datapath's last bridge.
+ovs-vswitchd loses this setting when it exits, and when the last bridge of the datapath is deleted.
 """
 
 from __future__ import annotations
@@ -18,11 +18,14 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 10.0
-"""Seconds: an ovs-vswitchd that is restarted with its flows, as ovs-ctl does it, causes no change."""
+"""The minimum fragment size is set again at this interval, in seconds.
+
+The daemon sees no change if ovs-vswitchd restarts and its flows are restored, as with ovs-ctl.
+"""
 
 
 class SmallFragments(Worker, Watcher):
-    """Keeps the setting while conntrack zones are in use. Thread-safe."""
+    """A thread-safe worker that keeps the minimum IP fragment size low while conntrack zones are in use."""
 
     def __init__(self, loop: LoopHandle, appctl: Callable[..., str]) -> None:
         super().__init__("small fragments", self._look)
@@ -31,7 +34,7 @@ class SmallFragments(Worker, Watcher):
         self._was_needed = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Look after a bridge has got all of its flows, and after the first ACL."""
+        """Wake the worker after a bridge has received all of its flows, or when conntrack is first used."""
         was_needed, self._was_needed = self._was_needed, self._is_needed(after)
         if self._was_needed and (pass_changes.flows or not was_needed):
             self.wake()
@@ -40,15 +43,20 @@ class SmallFragments(Worker, Watcher):
         return bool(self._loop.snapshot().zone_users) and "netdev" in bridge_of_each(done.desired.ovs.bridges)
 
     def _look(self) -> float | None:
-        """Raises Unreachable to be retried."""
-        last = self._loop.snapshot().last_pass
-        if not self._is_needed(last):
+        """Lower the minimum fragment size if needed, and return the seconds until the next run.
+
+        The worker tries again if this method raises Unreachable.
+        """
+        last_pass = self._loop.snapshot().last_pass
+        if not self._is_needed(last_pass):
             return None
         try:
             allow_small_fragments(self._appctl)
-        except UserError as error:  # its first bridge is not made yet, or its last one is gone
-            about = {"bridge": bridge_of_each(last.desired.ovs.bridges)["netdev"]}
+        except UserError as error:  # The userspace datapath exists only while it has at least one bridge.
+            log_context = {"bridge": bridge_of_each(last_pass.desired.ovs.bridges)["netdev"]}
             LOG.debug(
-                "cannot lower the minimum IP fragment size of the userspace datapath: %s", error, extra=about
+                "cannot lower the minimum IP fragment size of the userspace datapath: %s",
+                error,
+                extra=log_context,
             )
         return CHECK_INTERVAL

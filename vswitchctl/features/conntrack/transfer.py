@@ -1,4 +1,4 @@
-"""Conntrack entries of a migrating guest's interface, for the destination host."""
+"""Transfer the conntrack entries of a migrating VM to the destination host."""
 
 from __future__ import annotations
 
@@ -23,11 +23,14 @@ from vswitchctl.reconcile.handle import LoopHandle
 LEAVING = "/api/v1/connections/leaving"
 
 MAX_READINGS = 64
-"""Maximum number of readings kept for differences, one an interface; without its own, one is sent whole."""
+"""The sender caches at most this many conntrack snapshots, one for each interface.
+
+A cached snapshot lets the sender reply with only the changes. Without a snapshot, all entries are sent.
+"""
 
 
 def connection_table(loop: LoopHandle, appctl: Unixctl) -> Conntrack | None:
-    """This host's conntrack table; None where it has no bridge."""
+    """Return the conntrack table of this host, or None if the host has no bridge."""
     last = loop.snapshot().last_pass
     for name, spec in sorted(last.desired.ovs.bridges.items()):
         if name in last.desired.flows and not spec.far:
@@ -38,16 +41,17 @@ def connection_table(loop: LoopHandle, appctl: Unixctl) -> Conntrack | None:
 def request_connections(
     peers: Peers, host: str, topology: str, interface: str, since: str
 ) -> tuple[Leaving, TransferredConnections]:
-    """The reply of another host's `ConnectionSender`, and the connections in it.
+    """Request the conntrack entries of an interface from another host.
 
-    Raises Unreachable, NotFound.
+    Return the reply and the connections parsed from the reply. Raise Unreachable if the host sends no usable
+    reply, and NotFound if the host does not track the interface.
     """
     query = ("topology", topology), ("interface", interface), ("since", since)
-    answer = peers.open(host, Question(LEAVING, query))
+    response = peers.open(host, Question(LEAVING, query))
     try:
-        content = answer.read()
-        if answer.is_error:
-            raise error_of(answer)
+        content = response.read()
+        if response.is_error:
+            raise error_of(response)
         reading = Leaving.model_validate_json(content)
         return reading, select_transferable(reading.lines, reading.gone)
     except ValidationError as error:
@@ -55,7 +59,7 @@ def request_connections(
     except ValueError as error:
         raise _strange(host, str(error)) from error
     finally:
-        answer.close()
+        response.close()
 
 
 def _strange(host: str, reason: str) -> Unreachable:
@@ -66,7 +70,7 @@ def _strange(host: str, reason: str) -> Unreachable:
 
 
 class ConnectionSender:
-    """Thread-safe. Replies with all entries, or with the changes since a reading."""
+    """Sends this host's conntrack entries to other hosts, in full or as changes. The class is thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:
         self._read = read
@@ -76,9 +80,10 @@ class ConnectionSender:
         self._readings: OrderedDict[str, frozenset[str]] = OrderedDict()
 
     def leaving(self, topology: str, interface: str, since: str) -> Leaving:
-        """Conntrack entries of an interface with ACLs, for its migration to another host.
+        """Return the conntrack entries of an interface with ACLs, for its migration to another host.
 
-        since: a reading, '' for all of them. Raises NotFound, Unreachable.
+        If `since` is the ID of an earlier reply, return only the changes since that reply. Pass '' to get all
+        entries. Raise NotFound for an unknown interface, and Unreachable if the entries cannot be read.
         """
         stored, table = self._read().get(topology), connection_table(self._loop, self._appctl)
         if stored is None or interface not in stored.zones or table is None:
@@ -89,10 +94,15 @@ class ConnectionSender:
         lines = table.read(stored.zones[interface])
         reading = uuid4().hex
         with self._lock:
-            former = self._readings.pop(since, None)
+            previous_lines = self._readings.pop(since, None)
             self._readings[reading] = lines
             while len(self._readings) > MAX_READINGS:
                 self._readings.popitem(last=False)
-        if former is None:
+        if previous_lines is None:
             return Leaving(reading=reading, lines=tuple(lines))
-        return Leaving(reading=reading, since=since, lines=tuple(lines - former), gone=tuple(former - lines))
+        return Leaving(
+            reading=reading,
+            since=since,
+            lines=tuple(lines - previous_lines),
+            gone=tuple(previous_lines - lines),
+        )

@@ -1,4 +1,4 @@
-"""Query and flush the conntrack entries of our interfaces."""
+"""Query and flush the conntrack entries of the interfaces that vswitchctl manages."""
 
 from __future__ import annotations
 
@@ -17,13 +17,16 @@ from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, 
 from vswitchctl.reconcile.reused_zones import bridge_of_each
 
 MAX_CONNECTIONS = 20_000
-"""Maximum connections in one answer. A view takes about 2 KiB of memory."""
+"""An API reply contains at most this many connections. Each connection needs about 2 KiB of memory."""
 
 PORTED = frozenset({"tcp", "udp", "udplite", "sctp", "dccp"})
 
 
 class ConnectionFilter:
-    """The rest of a query, as a test of a connection. Raises UserError where it makes no sense."""
+    """Tests whether a connection has the protocol, state, port and address that a query selects.
+
+    The constructor raises UserError if the address in the query is invalid.
+    """
 
     def __init__(self, query: ConnectionQuery) -> None:
         self._protocol = query.protocol.lower() if query.protocol else None
@@ -59,12 +62,12 @@ def _network(text: str) -> IPv4Network | IPv6Network:
 
 
 def _ends_view(ends: Ends, protocol: str) -> EndsView:
-    ported = protocol in PORTED
+    has_ports = protocol in PORTED
     identifier, kind, code = ends.icmp or (None, None, None)
     return EndsView(
         source=ends.source, destination=ends.destination,
-        source_port=ends.source_port if ported else None,
-        destination_port=ends.destination_port if ported else None,
+        source_port=ends.source_port if has_ports else None,
+        destination_port=ends.destination_port if has_ports else None,
         icmp_id=identifier, icmp_type=kind, icmp_code=code, packets=ends.packets, bytes=ends.octets,
     )  # fmt: skip
 
@@ -81,11 +84,15 @@ def connection_view(user: ZoneUser, entry: Connection) -> ConnectionView:
 
 
 InterfaceConnection = tuple[str, ZoneUser, Connection]
-"""A connection, after the type of its datapath and its interface."""
+"""This tuple contains a datapath type, an interface and one connection of that interface."""
 
 
 class ConnectionService:
-    """Thread-safe. names: of numbers, as of now. translates: see `translating_routers`."""
+    """Lists and flushes tracked connections for the API. The class is thread-safe.
+
+    `names` returns the current names for the numeric IDs that the switches use. `translates` checks whether
+    this host is the active gateway host of a network.
+    """
 
     def __init__(
         self,
@@ -100,12 +107,20 @@ class ConnectionService:
         self._translates = translates
 
     def connections(self, query: ConnectionQuery) -> tuple[ConnectionView, ...]:
-        """By topology, interface, protocol and addresses. Raises NotFound, UserError, Unreachable."""
+        """Return the matching connections, sorted by topology, interface, protocol and addresses.
+
+        Raise NotFound for an unknown name, UserError for an invalid or too broad query, and Unreachable if
+        the connections cannot be read.
+        """
         matches = sorted(self._found(self._names(), query), key=_order)
         return tuple(connection_view(user, match.opened) for _, user, match in matches)
 
     def flush(self, query: ConnectionQuery) -> FlushView:
-        """Delete them: whole zones where the query is about all of their connections, else one by one."""
+        """Delete the connections that match a query.
+
+        If the query selects whole conntrack zones, flush these zones. Otherwise, delete each connection
+        individually.
+        """
         if query.everything:
             raise UserError(
                 "cannot flush all connections of all topologies at once",
@@ -118,11 +133,11 @@ class ConnectionService:
         for bridge in bridges.values() if zones else ():
             self._openflow.flush_zones(bridge, zones)
         by_datapath: dict[str, list[Connection]] = defaultdict(list)
-        for kind, _, match in matches:
+        for datapath, _, match in matches:
             if match.endable and match.zone not in zones:
-                by_datapath[kind].append(match)
-        for kind, members in by_datapath.items():
-            self._openflow.flush_connections(bridges[kind], members)
+                by_datapath[datapath].append(match)
+        for datapath, connections in by_datapath.items():
+            self._openflow.flush_connections(bridges[datapath], connections)
         flushed = sum(map(len, by_datapath.values())) + sum(match.zone in zones for _, _, match in matches)
         remaining = len(matches) - flushed
         reason = (
@@ -132,33 +147,33 @@ class ConnectionService:
         return FlushView(flushed=flushed, left=remaining, reason=reason if remaining else "")
 
     def _found(self, names: HostNames, query: ConnectionQuery) -> Iterator[InterfaceConnection]:
-        """No more than MAX_CONNECTIONS. Raises as `connections`."""
-        users, fits = zone_users(names, query), ConnectionFilter(query)
+        """Yield the connections that match a query. Raise UserError if more than MAX_CONNECTIONS match."""
+        users, matches_filter = zone_users(names, query), ConnectionFilter(query)
         routers = translating_routers(names, query, self._translates)
         count = 0
-        for kind, topologies in _kinds(names).items():
-            stored = {zone: user.stored for zone, user in users.items()}
-            stored |= {zone: router.stored for zone, router in routers.items()}
-            zones = {zone for zone, one in stored.items() if one.topology.name in topologies}
-            for connection in connections_in(zones, kind, self._appctl):
+        for datapath, topologies in _kinds(names).items():
+            stored_by_zone = {zone: user.stored for zone, user in users.items()}
+            stored_by_zone |= {zone: router.stored for zone, router in routers.items()}
+            zones = {zone for zone, stored in stored_by_zone.items() if stored.topology.name in topologies}
+            for connection in connections_in(zones, datapath, self._appctl):
                 router = routers.get(connection.zone)
                 user = users.get(connection.zone) if router is None else router.user(connection)
-                if connection.zone in zones and user is not None and fits(connection):
+                if connection.zone in zones and user is not None and matches_filter(connection):
                     count += 1
                     if count > MAX_CONNECTIONS:
                         raise UserError(
                             f"more than {MAX_CONNECTIONS} connections match the query",
                             "select fewer connections with a filter, such as an interface, tenant or address",
                         )
-                    yield kind, user, connection
+                    yield datapath, user, connection
 
 
 def _kinds(names: HostNames) -> dict[str, set[str]]:
-    """Type of datapath -> topologies with bridges on it: each has a connection table of its own."""
-    kinds: dict[str, set[str]] = defaultdict(set)
+    """Map each datapath type to the topologies that use it. Each datapath has its own conntrack table."""
+    topologies: dict[str, set[str]] = defaultdict(set)
     for spec in (spec for spec in names.bridges.values() if not spec.far):
-        kinds[spec.datapath_type].add(spec.owner.topology)
-    return dict(sorted(kinds.items()))
+        topologies[spec.datapath_type].add(spec.owner.topology)
+    return dict(sorted(topologies.items()))
 
 
 def _order(match: InterfaceConnection) -> tuple[object, ...]:

@@ -1,13 +1,14 @@
-"""Conntrack limits per interface, so that no tenant fills the connection table that all share.
+"""Limit the conntrack entries of each interface, so that no tenant can fill the shared connection table.
 
-The limits of a tenant's interfaces together are half of the table at most, and that of one interface an
-eighth; a router with NAT may have all of its tenant's half. Half of the tenant's part is reserved for its
-interfaces, equally. The rest goes where connections are, so that a busy server among idle interfaces has
-enough: of the 262,144 connections that the kernel often allows, one of 50 begins with 2,621 and has 32,768
-two looks later. That is 270 new ones a second, each of which TCP remembers for two minutes.
+All interfaces of a tenant together may use half of the table, and a single interface may use an eighth. A NAT
+router may use the whole share of its tenant.
 
-With a single tenant on the datapath there are no limits, for there is no other to be harmed. A host that
-needs more raises the limit of the table, and all parts grow with it.
+Half of a tenant's share is reserved for its interfaces in equal parts. The rest is distributed by current
+usage, so that a busy server among idle interfaces has enough entries. For example, the kernel often allows
+262,144 connections. A busy interface among 50 starts with a limit of 2,621, and reaches 32,768 after two
+updates. That limit allows 270 new TCP connections per second, each of which is tracked for two minutes.
+
+No limits are set if there is only one tenant. If you enlarge the table, all limits grow in proportion.
 """
 
 from __future__ import annotations
@@ -34,72 +35,81 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 TENANT, INTERFACE = 2, 8
-"""Divisors of the table: for all interfaces of a tenant together, and for a single one."""
+"""The size of the conntrack table is divided by these numbers to limit one tenant and one interface."""
 
 FEW = 256
-"""Connections that count as used by an idle interface, so that it has a part of what is free."""
+"""Each interface counts as having this many extra connections when free conntrack entries are distributed.
+
+An idle interface therefore also gets a part of the free entries.
+"""
 
 LOOK_SECONDS = 10.0
-"""Interval between reads of the table's size: its changes cause no event."""
+"""The size of the conntrack table is polled at this interval in seconds, because a change causes no event."""
 
 SETTLE_SECONDS = 0.5
-"""A new switch or interface has no limit until then."""
+"""The connection limits are updated this many seconds after a change.
+
+A new switch or interface has no limit during this delay.
+"""
 
 
 class User(NamedTuple):
-    """The interface that a conntrack zone belongs to, or the router with NAT, and its tenant."""
+    """The interface or NAT router that uses a conntrack zone, together with its tenant."""
 
     owner: Owner
     tenant: str
 
 
 def users_of(intent: Intent, host: str) -> dict[int, User]:
-    """Zone -> interface or router, and tenant, of a host."""
-    found = {}
+    """Map each conntrack zone on a host to the interface or NAT router that uses the zone."""
+    users = {}
     for name, stored in intent.items():
-        here = nodes_at(stored, host)
+        local_nodes = nodes_at(stored, host)
         for end, zone in stored.zones.items():
             node = split_end(end)[0]
-            if node in here:
+            if node in local_nodes:
                 tenant = str(getattr(stored.topology.nodes[node], "tenant", ""))
-                found[zone] = User(Owner(name, f"interfaces/{end}"), tenant)
-        for router, declared in stored.topology.routers.items() if here else ():
+                users[zone] = User(Owner(name, f"interfaces/{end}"), tenant)
+        for router, declared in stored.topology.routers.items() if local_nodes else ():
             zone = stored.zones.get(f"routers/{router}", 0)
             if zone:
-                found[zone] = User(Owner(name, f"routers/{router}"), declared.tenant)
-    return found
+                users[zone] = User(Owner(name, f"routers/{router}"), declared.tenant)
+    return users
 
 
 def shares(
     table: int, tenants: Mapping[int, str], used: Mapping[int, int], routers: Set[int] = frozenset()
 ) -> dict[int, int]:
-    """Zone -> maximum number of connections. tenants: zone -> tenant of its interface. used: connections now.
+    """Return the connection limit of each conntrack zone.
 
-    routers: zones with the connections of many endpoints (NAT), which may have all of the tenant's part.
+    `table` is the size of the conntrack table. `tenants` maps each zone to its tenant, and `used` to its
+    current number of connections. `routers` contains the zones of NAT routers. Such a zone serves many
+    endpoints, and may therefore use the whole share of its tenant.
 
-    No limit is below what is used, and what is used counts for the tenant's part: so a tenant that fills one
-    interface after the other has no more of the table than one that fills all at once.
+    A zone keeps room for its existing connections, up to the maximum for one zone. These connections count
+    against the tenant's share. A tenant therefore gains nothing by filling its interfaces one after another.
     """
     zones: dict[str, list[int]] = {}
     for zone, tenant in sorted(tenants.items()):
         zones.setdefault(tenant, []).append(zone)
     if len(zones) < 2 or table < INTERFACE:
         return {}
-    found = {}
-    for own in zones.values():
-        reserved = table // TENANT // 2 // len(own)
-        taken = {zone: max(reserved, used.get(zone, 0)) for zone in own}
-        free = max(0, table // TENANT - sum(taken.values()))
-        weights = {zone: used.get(zone, 0) + FEW for zone in own}
+    limits = {}
+    for tenant_zones in zones.values():
+        reserved = table // TENANT // 2 // len(tenant_zones)
+        allocated = {zone: max(reserved, used.get(zone, 0)) for zone in tenant_zones}
+        free = max(0, table // TENANT - sum(allocated.values()))
+        weights = {zone: used.get(zone, 0) + FEW for zone in tenant_zones}
         total = sum(weights.values())
-        found.update({zone: taken[zone] + free * weights[zone] // total for zone in own})
+        limits.update({zone: allocated[zone] + free * weights[zone] // total for zone in tenant_zones})
     return {
-        zone: min(table // (TENANT if zone in routers else INTERFACE), most) for zone, most in found.items()
+        zone: min(table // (TENANT if zone in routers else INTERFACE), limit)
+        for zone, limit in limits.items()
     }
 
 
 class ZoneLimiter(Worker, Watcher):
-    """Updates limits now and then, and after a pass with other interfaces or a new switch. Thread-safe."""
+    """A thread-safe worker that updates the conntrack limits periodically and after switch changes."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Callable[..., str]) -> None:
         super().__init__("connection limits", self._look, SETTLE_SECONDS)
@@ -114,14 +124,18 @@ class ZoneLimiter(Worker, Watcher):
         self._due = 0.0
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
-        if pass_changes.changes or pass_changes.flows:  # more than the flows of a changed rule
+        """Wake the worker if the reconcile pass has changed anything."""
+        # Force an update of the limits if the pass changed more than the flows of an edited ACL rule.
+        if pass_changes.changes or pass_changes.flows:
             self._due = 0.0
         if after.changes:
             self.wake()
 
     def _look(self) -> float:
-        """Update all limits. Raises Unreachable to be retried."""
+        """Update the limits of all conntrack zones, and return the seconds until the next update.
+
+        The worker tries again if this method raises Unreachable.
+        """
         users = self._users(self._read(), self._loop.host)
         now = time.monotonic()
         if users is self._shared and now < self._due:
@@ -129,42 +143,51 @@ class ZoneLimiter(Worker, Watcher):
         self._shared, self._due = None, now + LOOK_SECONDS
         tenants = {zone: user.tenant for zone, user in users.items()}
         routers = {zone for zone, user in users.items() if user.owner.entity.startswith("routers/")}
-        for kind, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
-            limits = ZoneLimits(kind, self._appctl)
+        for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
+            limits = ZoneLimits(datapath, self._appctl)
             try:
-                there = self._share(limits, self._given.setdefault(kind, set()), tenants, routers)
+                counts = self._share(limits, self._given.setdefault(datapath, set()), tenants, routers)
             except UserError as error:
-                if kind not in self._unable:
-                    self._unable.add(kind)
+                if datapath not in self._unable:
+                    self._unable.add(datapath)
                     LOG.warning(
                         (
                             "cannot set connection limits on datapath '%s', so one tenant can fill the "
                             "connection table that all tenants share: %s"
                         ),
-                        kind,
+                        datapath,
                         error,
                         extra={"bridge": bridge},
                     )
             else:
-                self._tell({users[zone].owner: one.most for zone, one in there.items() if one.full})
+                self._tell({users[zone].owner: count.most for zone, count in counts.items() if count.full})
         self._shared = users
         return LOOK_SECONDS
 
     def _share(
         self, limits: ZoneLimits, given: set[int], tenants: Mapping[int, str], routers: Set[int]
     ) -> dict[int, ZoneCount]:
-        """Set and lift limits. given: zones that have limits of ours. Returns their counts and new limits."""
-        there = limits.read()
-        wanted = shares(limits.table(), tenants, {zone: one.used for zone, one in there.items()}, routers)
-        had = {zone: one.most for zone, one in there.items()}
-        limits.limit({zone: most for zone, most in wanted.items() if had.get(zone) != most})
-        limits.lift((given | tenants.keys()) & there.keys() - wanted.keys())
+        """Set and remove the zone limits of a datapath. Return each zone's usage and new limit.
+
+        `given` contains the zones that this worker has limited, and is updated in place.
+        """
+        counts = limits.read()
+        new_limits = shares(
+            limits.table(), tenants, {zone: count.used for zone, count in counts.items()}, routers
+        )
+        old_limits = {zone: count.most for zone, count in counts.items()}
+        limits.limit({zone: limit for zone, limit in new_limits.items() if old_limits.get(zone) != limit})
+        limits.lift((given | tenants.keys()) & counts.keys() - new_limits.keys())
         given.clear()
-        given.update(wanted)
-        return {zone: one._replace(most=wanted[zone]) for zone, one in there.items() if zone in wanted}
+        given.update(new_limits)
+        return {
+            zone: count._replace(most=new_limits[zone])
+            for zone, count in counts.items()
+            if zone in new_limits
+        }
 
     def _tell(self, full: dict[Owner, int]) -> None:
-        """Warn of interfaces at their limit, once each."""
+        """Log a warning for each interface that has newly reached its connection limit."""
         for owner in full.keys() - self._full:
             LOG.warning(
                 "%s has reached its limit of %d connections, so new connections are not tracked",

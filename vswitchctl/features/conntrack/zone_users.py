@@ -1,4 +1,4 @@
-"""Users of conntrack zones: interfaces with ACLs, and routers that translate addresses (NAT)."""
+"""Find the users of conntrack zones, which are interfaces with ACLs and routers with NAT."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from vswitchctl.topology.queries.nat import lone_addresses
 
 @dataclass(frozen=True)
 class ZoneUser:
-    """The interface that a conntrack zone belongs to. router: where NAT translates, that which does."""
+    """An interface with connections in a conntrack zone. For a NAT zone, `router` names the router."""
 
     stored: Stored
     end: str
@@ -62,48 +62,52 @@ class ZoneUser:
 
 @dataclass(frozen=True)
 class TranslatingRouter:
-    """The router that a zone of translated connections belongs to. users: interfaces, by address."""
+    """A NAT router with its conntrack zone. `users` maps inside IP addresses to their interfaces."""
 
     stored: Stored
     users: Mapping[str, ZoneUser]
 
     def user(self, connection: Connection) -> ZoneUser | None:
-        """The interface that a connection is of; None where that is none of `users`."""
+        """Return the inside interface of a NAT connection, or None if the interface is not in `users`."""
         inner = connection.reply.source if "dst" in connection.translated else connection.original.source
         return self.users.get(inner)
 
 
 Translates = Callable[[str, str], bool]
-"""Whether this host answers for the gateway of a topology's network on its physical LAN."""
+"""This callback checks whether this host is the active gateway host for a given topology and network."""
 
 
 def translating_routers(
     names: HostNames, query: ConnectionQuery, translates: Translates
 ) -> dict[int, TranslatingRouter]:
-    """Zone -> router, where the query is about interfaces in its networks. Raises NotFound as `zone_users`.
+    """Return the NAT routers that serve the interfaces selected by a query, keyed by conntrack zone.
 
-    Where one of several hosts translates, others have copies of its connections, which are left out.
+    A standby host has copies of the active gateway host's connections, and these copies are omitted. Raise
+    NotFound if the query names an unknown topology.
     """
-    found = {}
+    routers = {}
     for stored in _topologies(names, query):
         topology = stored.topology
         shared = {router.name for router in shared_routers(topology)}
         for name, router in topology.routers.items():
-            zone, here = stored.zones.get(f"routers/{name}"), names.here[topology.name]
-            if zone is None or not here:
+            zone, local_nodes = stored.zones.get(f"routers/{name}"), names.here[topology.name]
+            if zone is None or not local_nodes:
                 continue
-            every = name not in shared or translates(topology.name, router.outside or "")
+            is_active = name not in shared or translates(topology.name, router.outside or "")
             floating = set(lone_addresses(topology, router).values())
             users = (
                 ZoneUser(stored, end, zone, name)
                 for end, interface in topology.endpoints().items()
                 if interface.network in router.networks
-                if (every and end not in floating) or (end in floating and split_end(end)[0] in here)
+                if (is_active and end not in floating)
+                or (end in floating and split_end(end)[0] in local_nodes)
             )
-            asked = {address: user for user in users if _is_asked(user, query) for address in user.addresses}
-            if asked:
-                found[zone] = TranslatingRouter(stored, asked)
-    return found
+            selected = {
+                address: user for user in users if _is_asked(user, query) for address in user.addresses
+            }
+            if selected:
+                routers[zone] = TranslatingRouter(stored, selected)
+    return routers
 
 
 def _topologies(names: HostNames, query: ConnectionQuery) -> list[Stored]:
@@ -119,7 +123,10 @@ def _is_asked(user: ZoneUser, query: ConnectionQuery) -> bool:
 
 
 def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
-    """Zone -> interface with ACLs, of those that the query is about. Raises NotFound for unknown names."""
+    """Return the interfaces with ACLs that a query selects, keyed by conntrack zone.
+
+    Raise NotFound if the query contains an unknown name.
+    """
     topologies = _topologies(names, query)
     for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
         if text is not None:
@@ -128,7 +135,8 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
         ZoneUser(stored, end, zone)
         for stored in topologies
         for end, zone in _interfaces(stored)
-        if split_end(end)[0] in names.here[stored.topology.name]  # another host may use the same zone
+        # Skip the interfaces of other hosts, because another host may use the same zone number.
+        if split_end(end)[0] in names.here[stored.topology.name]
     ]
     name = query.interface
     if name is not None:
@@ -139,18 +147,18 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
 
 
 def _interfaces(stored: Stored) -> Iterator[tuple[str, int]]:
-    """The zones of interfaces with ACLs."""
+    """Yield the name and the conntrack zone of each interface that has ACLs."""
     return ((end, zone) for end, zone in stored.zones.items() if not end.startswith("routers/"))
 
 
 def _is_named(user: ZoneUser, text: str, *names: str) -> bool:
-    """By NAME, or by TOPOLOGY/NAME."""
+    """Check whether `text` refers to one of `names`, in the form NAME or TOPOLOGY/NAME."""
     topology, slash, name = text.rpartition("/")
     return name in names and (not slash or topology == user.stored.topology.name)
 
 
 def _no_interface(names: HostNames, text: str) -> NotFound:
-    """Raises NotFound itself where there is no such port."""
+    """Return the error for an interface that does not exist, or has no tracked connections on this host."""
     name = text.rpartition("/")[2]
     ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
     if any(name in (end, split_end(end)[0]) for end in ends):
