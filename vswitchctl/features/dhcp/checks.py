@@ -1,4 +1,4 @@
-"""Checks of `dhcp`: the service has an address in the network that nothing else has."""
+"""Validate the `dhcp` settings of networks, especially that each DHCP server has an unused address."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import AnyAddress, router_of
 
 
 def services(subject: Subject) -> Iterator[Issue]:
-    """The network has subnets, and `address` is in one of them."""
+    """Check that each network with DHCP has subnets that contain the server address and the gateway."""
     routed = router_of(subject.topology)
     for name, network in subject.topology.networks.items():
         if network.dhcp is None:
@@ -26,11 +26,13 @@ def services(subject: Subject) -> Iterator[Issue]:
                 "the network has no subnets, so DHCP has no addresses to assign",
                 "add 'subnets' to the network",
             )
-        for key, own in (("address", network.dhcp.address), ("gateway", network.dhcp.gateway)):
-            if own is not None and not any(ip_address(own) in ip_network(text) for text in network.subnets):
+        for key, address in (("address", network.dhcp.address), ("gateway", network.dhcp.gateway)):
+            if address is not None and not any(
+                ip_address(address) in ip_network(text) for text in network.subnets
+            ):
                 yield Issue(
                     (*path, key),
-                    f"address {own} is not in any subnet of this network",
+                    f"address {address} is not in any subnet of this network",
                     "choose an address in one of the network's subnets",
                 )
         if network.dhcp.gateway is not None and network.gateway and name in routed:
@@ -42,18 +44,18 @@ def services(subject: Subject) -> Iterator[Issue]:
 
 
 def addresses_free(subject: Subject) -> Iterator[Issue]:
-    """No endpoint has the service's address, nor serves DHCP itself."""
-    taken: dict[tuple[str, AnyAddress], bool] = {
-        (name, one.address): one.routed
+    """Check that no endpoint uses the address of its network's DHCP server, or is a second DHCP server."""
+    is_routed_by_address: dict[tuple[str, AnyAddress], bool] = {
+        (name, server.address): server.routed
         for name, network in subject.topology.networks.items()
         if network.dhcp is not None
-        for one in service_addresses(subject.topology, name)
+        for server in service_addresses(subject.topology, name)
     }
-    for placed in subject.interfaces if taken else ():
+    for placed in subject.interfaces if is_routed_by_address else ():
         interface = placed.interface
         for text in interface.ip:
             address = ip_interface(text).ip
-            if taken.get((interface.network, address)) is False:
+            if is_routed_by_address.get((interface.network, address)) is False:
                 yield Issue(
                     (*placed.path, "ip"),
                     f"address {address} is used by the DHCP server of network '{interface.network}'",
@@ -72,23 +74,23 @@ def addresses_free(subject: Subject) -> Iterator[Issue]:
 
 
 def shared_with_machines(subject: Subject) -> Iterator[Issue]:
-    """A warning where undeclared machines, behind an uplink, may have the address that was chosen."""
-    outside = {
+    """Warn if a device behind an uplink may already use the automatically chosen DHCP server address."""
+    uplink_networks = {
         network
         for node in subject.topology.nodes.values()
         if isinstance(node, Uplink)
         for network in (node.network, *node.trunk)
     }
     for name, network in subject.topology.networks.items():
-        if network.dhcp is None or network.dhcp.address is not None or name not in outside:
+        if network.dhcp is None or network.dhcp.address is not None or name not in uplink_networks:
             continue
-        for one in service_addresses(subject.topology, name):
-            if one.address.version == 4 and not one.routed:
+        for server in service_addresses(subject.topology, name):
+            if server.address.version == 4 and not server.routed:
                 yield Issue(
                     ("networks", name, "dhcp"),
                     (
-                        f"the DHCP server uses address {one.address}, which a device behind the uplink may "
-                        "already use"
+                        f"the DHCP server uses address {server.address}, which a device behind the uplink "
+                        "may already use"
                     ),
                     "set 'dhcp: {address: ...}' to an address that you know is unused",
                     "warning",
@@ -96,7 +98,7 @@ def shared_with_machines(subject: Subject) -> Iterator[Issue]:
 
 
 def unserved(subject: Subject) -> Iterator[Issue]:
-    """A warning for endpoints of networks with `dhcp` that get nothing by it."""
+    """Warn of endpoints that get no address from the DHCP server of their network."""
     linux = dict(subject.behind_linux_bridges)
     for placed in subject.interfaces:
         network = subject.network(placed.interface.network)

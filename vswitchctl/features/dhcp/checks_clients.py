@@ -25,7 +25,7 @@ _ON_LINK: Final = str(IPv4Address(0))
 
 
 def settings_apply(subject: Subject) -> Iterator[Issue]:
-    """Check that the settings of port groups and interfaces can reach their clients."""
+    """Check that the DHCP settings of port groups and interfaces can take effect."""
     for path, name, settings in dhcp_settings(subject.topology):
         network = subject.network(name)
         if network is None:
@@ -35,7 +35,8 @@ def settings_apply(subject: Subject) -> Iterator[Issue]:
                 path,
                 f"these settings have no effect, because network '{name}' has no DHCP service",
                 "add 'dhcp: true' to the network, or remove the settings",
-                # Earlier releases accepted such settings on an interface.
+                # On an interface, ineffective DHCP settings are only a warning, because earlier releases
+                # accepted them.
                 "warning" if path[0] == "nodes" else "error",
             )
         elif (
@@ -53,7 +54,10 @@ def settings_apply(subject: Subject) -> Iterator[Issue]:
 
 
 def resolvers(subject: Subject) -> Iterator[Issue]:
-    """Warn of resolvers in the tenant's virtual networks, because forwarded queries come from the host."""
+    """Warn of DNS resolvers inside a tenant's virtual networks.
+
+    DNS queries are forwarded from the host, which normally cannot reach these networks.
+    """
     subnets = defaultdict[str, list[str]](list)
     physical = physical_networks(subject.topology)
     for name, network in subject.topology.networks.items():
@@ -74,7 +78,7 @@ def resolvers(subject: Subject) -> Iterator[Issue]:
 
 
 def next_hops(subject: Subject) -> Iterator[Issue]:
-    """Warn of routes that a client cannot install."""
+    """Warn of DHCP routes whose next hop a client cannot reach directly."""
     for name, network in subject.topology.networks.items():
         if network.dhcp is None or not network.dhcp.routes:
             continue

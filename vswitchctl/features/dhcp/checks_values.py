@@ -28,10 +28,13 @@ from vswitchctl.topology.queries.dhcp import (
 )
 
 _HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
-"""The characters that fit into the header fields `file` and `sname` (RFC 2131 section 2)."""
+"""The DHCP header fields `file` and `sname` hold this many characters (RFC 2131 section 2)."""
 
 _SHORT_NAME_LENGTH: Final = 8
-"""A reply must have room for such a host name. Longer names cause only a warning, so nodes can be added."""
+"""A DHCP reply must have room for a host name of this length.
+
+A longer name that does not fit causes only a warning, so that users can still add nodes.
+"""
 
 _SHORTEN: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"
 _PLAIN_SERVICE: Final = Dhcp()
@@ -72,13 +75,15 @@ def unservable(subject: Subject) -> Iterator[Issue]:
 
 
 def value_errors(topology: Topology) -> Iterator[Issue]:
-    """Yield the errors of `unservable`."""
+    """Yield the errors in the DHCP settings of a topology, without the warnings."""
     return (issue for issue in unservable(Subject(topology)) if issue.severity == "error")
 
 
 def _check_subnets(topology: Topology, name: str) -> Iterator[Issue]:
     path = ("networks", name, "subnets")
-    served = {own.subnet for own in service_addresses(topology, name) if own.address in own.subnet}
+    served = {
+        server.subnet for server in service_addresses(topology, name) if server.address in server.subnet
+    }
     for subnet in index_subnets(topology.networks[name].subnets).subnets:
         if subnet.version == 6 and subnet.prefixlen < MIN_IPV6_PREFIX:
             message = f"the DHCP server cannot serve subnet {subnet}, because its prefix is shorter than /64"
@@ -114,12 +119,15 @@ def _check_options(path: Path, settings: ClientDhcp) -> Iterator[Issue]:
 
 
 def _option_value(network: Network, settings: ClientDhcp, number: int) -> str:
-    """Return the client's or the network's entry in `options`, or '' if there is none."""
+    """Return the value of a DHCP option from the client's settings, else from the network's, else ''."""
     return settings.options.get(str(number)) or (network.dhcp or settings).options.get(str(number), "")
 
 
 def _check_timers(path: Path, network: Network, settings: ClientDhcp) -> Iterator[Issue]:
-    """Check the order of the timers (RFC 2131 section 4.4.5), because dnsmasq replaces other values."""
+    """Check that renewal time < rebinding time < lease time (RFC 2131 section 4.4.5).
+
+    dnsmasq replaces values that violate this order.
+    """
     lease = lease_seconds(lease_time_of(network, settings))
     renewal = parse_seconds(_option_value(network, settings, option.RENEWAL_TIME)) or 0
     rebinding = parse_seconds(_option_value(network, settings, option.REBINDING_TIME)) or lease * 7 // 8

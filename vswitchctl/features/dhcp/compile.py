@@ -1,7 +1,8 @@
-"""Compiles the DHCP and DNS service of each network: where one is, its devices, and dnsmasq's files. Pure.
+"""Compile the location, the devices and the dnsmasq files of each network's DHCP and DNS service.
 
-Each bridge with endpoints of the network has an instance of its own, in a network namespace. It answers for
-all endpoints of all hosts, and its frames leave by no link.
+Each bridge with endpoints of the network has its own dnsmasq instance in a network namespace. An instance
+knows the endpoints of all hosts, but its frames are not forwarded to other Open vSwitch bridges or to
+uplinks.
 """
 
 from __future__ import annotations
@@ -43,33 +44,36 @@ from vswitchctl.topology.queries.dhcp import (
 
 
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
-    """The services of this host: wherever endpoints of a network with `dhcp` are linked to a bridge.
+    """Yield the network, bridge and namespace of each DHCP server that this host must run.
 
-    here: the part of the topology on this host.
+    A bridge needs a server for each network with `dhcp` that has an endpoint on the bridge. `here` is the
+    part of the topology on this host.
     """
-    found = set[tuple[str, str]]()
-    served = any(network.dhcp is not None for network in topology.networks.values())
-    for link in here.links if served else ():
-        for end, other in link.ways:
-            interface, bridge = topology.interface(end), here.nodes.get(other)
+    places = set[tuple[str, str]]()
+    has_dhcp = any(network.dhcp is not None for network in topology.networks.values())
+    for link in here.links if has_dhcp else ():
+        for end, bridge_name in link.ways:
+            interface, bridge = topology.interface(end), here.nodes.get(bridge_name)
             if interface is None or not isinstance(bridge, Bridge) or bridge.switch is not None:
                 continue
             network = topology.networks.get(interface.network)
             if network is not None and network.dhcp is not None:
-                found.add((interface.network, other))
-    for name, other in sorted(found):
-        yield ServicePlace(name, other, device_name(topology.name, f"dhcp{name}", other))
+                places.add((interface.network, bridge_name))
+    for name, bridge_name in sorted(places):
+        yield ServicePlace(name, bridge_name, device_name(topology.name, f"dhcp{name}", bridge_name))
 
 
 def switch_service(topology: Topology, network: str, tag: int, ofport: int, owner: Owner) -> SwitchService:
-    """A network's service as the flows of its bridge need it."""
-    found = service_addresses(topology, network)
+    """Return the port and addresses of a network's DHCP and DNS service, for the flows of its bridge."""
+    addresses = service_addresses(topology, network)
     mac = mac_number(topology.service_mac(network))
     return SwitchService(
         *(owner, tag, ofport, mac),
-        tuple(ServedAddress(one.address.version, int(one.address), one.routed) for one in found),
+        tuple(
+            ServedAddress(server.address.version, int(server.address), server.routed) for server in addresses
+        ),
         link_local(mac).address,
-        mac_number(topology.gateway_mac(network)) if any(one.routed for one in found) else 0,
+        mac_number(topology.gateway_mac(network)) if any(server.routed for server in addresses) else 0,
     )
 
 
@@ -103,7 +107,7 @@ def _add_memberships(memberships: Memberships, plan: ForwardingPlan) -> None:
 
 
 class _ServicePort(NamedTuple):
-    """A service whose port has a number. `clients` are the ports that receive its broadcasts."""
+    """A DHCP service that has an OpenFlow port number. `clients` are the ports that get its broadcasts."""
 
     bridge: str
     network: str

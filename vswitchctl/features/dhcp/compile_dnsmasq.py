@@ -26,17 +26,17 @@ from vswitchctl.topology.queries.dhcp import (
 from vswitchctl.topology.queries.routing import AnyNetwork, router_of
 
 DEVICE = "eth0"
-"""The service's device inside its namespace."""
+"""dnsmasq listens on this network device inside its namespace."""
 
 RELAY_PORT = 5353
-"""On 127.0.0.1 of each namespace: queries for names outside the topology go there, and leave by the host."""
+"""dnsmasq forwards queries for external names to this port on 127.0.0.1, and the host relays them."""
 
 ROUTER_SECONDS = 1800
-"""Lifetime of the default route in router advertisements: RFC 4861 section 6.2.1, AdvDefaultLifetime."""
+"""Router advertisements give the default route this lifetime (AdvDefaultLifetime, RFC 4861 section 6.2.1)."""
 
 
 class ServicePlace(NamedTuple):
-    """A network's service at a bridge. namespace: its name, which the port at the bridge has, too."""
+    """The location of one dnsmasq instance. `namespace` names both its namespace and its bridge port."""
 
     network: str
     bridge: str
@@ -44,12 +44,12 @@ class ServicePlace(NamedTuple):
 
 
 def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Mapping[str, ServiceSpec]:
-    """Return the files of each service, by the name of its namespace."""
+    """Return the configuration files of each dnsmasq instance, keyed by the name of its namespace."""
     if not places:
         return {}
-    mtus, known, together = network_mtus(topology), reservations(topology), _together(topology)
+    mtus, reserved, reachable = network_mtus(topology), reservations(topology), _together(topology)
     files = {
-        name: _Files(topology, name, mtus[name], known, together.get(name, (name,)))
+        name: _Files(topology, name, mtus[name], reserved, reachable.get(name, (name,)))
         for name in {place.network for place in places}
     }
     return {
@@ -66,7 +66,7 @@ def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Ma
 
 
 def _together(topology: Topology) -> dict[str, tuple[str, ...]]:
-    """Network -> those of its tenant that it reaches by a router, itself included."""
+    """Map each routed network to all networks that have the same router and tenant, including itself."""
     joined = defaultdict[tuple[str, str], list[str]](list)
     for name, router in router_of(topology).items():
         joined[router, topology.networks[name].tenant].append(name)
@@ -74,7 +74,7 @@ def _together(topology: Topology) -> dict[str, tuple[str, ...]]:
 
 
 class _Files:
-    """The files of one network's service."""
+    """The contents of the dnsmasq configuration files for one network."""
 
     def __init__(
         self,
@@ -86,7 +86,10 @@ class _Files:
     ) -> None:
         network = topology.networks[name]
         options = network.dhcp or Dhcp()
-        domains = {other: domain_of(other, topology.networks[other]) for other in together}
+        domains = {
+            network_name: domain_of(network_name, topology.networks[network_name])
+            for network_name in together
+        }
         # A topology from an earlier release can have a subnet with which dnsmasq would not start.
         addresses = [
             address
@@ -95,30 +98,37 @@ class _Files:
         ]
         replies = NetworkReplies(topology, name, mtu)
         routers = replies.routers
-        # Each subnet has its router: a tag marks its clients.
-        tags = {subnet: f"subnet{n}" for n, subnet in enumerate(routers, 1)} if len(routers) > 1 else {}
+        # Each subnet has its own gateway, so a dnsmasq tag identifies the clients of each subnet.
+        tags = (
+            {subnet: f"subnet{number}" for number, subnet in enumerate(routers, 1)}
+            if len(routers) > 1
+            else {}
+        )
         self.resolvers = options.resolvers
-        own = known.get(name, ())
-        clients = client_lines(replies, own)
+        own_reservations = known.get(name, ())
+        clients = client_lines(replies, own_reservations)
         self.reservations = _text(
-            _reservation(one, domains[name], has_options=one.mac in clients) for one in own
+            _reservation(reservation, domains[name], has_options=reservation.mac in clients)
+            for reservation in own_reservations
         )
         self.names = _text(
             line
-            for other, domain in domains.items()
-            for line in _names(known.get(other, ()), domain, own=other == name)
+            for network_name, domain in domains.items()
+            for line in _names(known.get(network_name, ()), domain, own=network_name == name)
         )
         self.settings = _text(
             [
                 f"# {Owner(topology.name, f'networks/{name}').text}",
                 *("no-resolv", "no-hosts", "no-poll", "domain-needed", "no-ping", "dhcp-authoritative"),
                 *("leasefile-ro", "dhcp-lease-max=65536", "quiet-dhcp", "quiet-dhcp6", "quiet-ra"),
-                # Without this option, dnsmasq finds a lease by its client identifier, which any client can
-                # forge.
+                # Ignore DHCP client identifiers. dnsmasq would otherwise find a lease by its client
+                # identifier, which any client can forge.
                 "dhcp-ignore-clid",
-                # An endpoint without a DNS name could otherwise register any name.
+                # Ignore the host names that clients send. An endpoint without a DNS name could otherwise
+                # register any name.
                 "dhcp-ignore-names",
-                # The host's resolvers would reveal the names of the site's private addresses.
+                # Do not forward reverse lookups of private addresses. The host's resolvers would reveal the
+                # site's internal names.
                 "bogus-priv" if "host" in options.resolvers else "",
                 *(f"interface={DEVICE}", "except-interface=lo", "bind-dynamic"),
                 *([f"server=127.0.0.1#{RELAY_PORT}"] if options.resolvers else []),
@@ -129,16 +139,16 @@ class _Files:
                 *_ranges(addresses, tags, lease_time_of(network, None)),
                 *_advertisements(
                     mtu,
-                    [one for one in addresses if one.subnet.version == 6],
+                    [server for server in addresses if server.subnet.version == 6],
                     default_route=has_default_route(network, None),
                 ),
             ]
         )
-        six = [f"[{one.address}]" for one in addresses if one.subnet.version == 6]
+        ipv6_servers = [f"[{server.address}]" for server in addresses if server.subnet.version == 6]
         self.options = _text(
             [
                 f"option6:domain-search,{domains[name]}",
-                f"option6:dns-server,{','.join(six[:MAX_IPV6_LEASES])}" if six else "",
+                f"option6:dns-server,{','.join(ipv6_servers[:MAX_IPV6_LEASES])}" if ipv6_servers else "",
                 *subnet_lines(replies, options, tags),
                 *(line for lines in clients.values() for line in lines),
             ]
@@ -150,40 +160,43 @@ def _text(lines: Iterable[str]) -> str:
 
 
 def _reservation(one: Reservation, domain: str, *, has_options: bool) -> str:
-    """A line of a dhcp-hostsfile.
+    """Return the line for one endpoint in the dhcp-hostsfile of dnsmasq.
 
-    It takes one IPv4 address: the first. The name has its domain, since dnsmasq (2.90, option.c) reads a lone
-    'ignore' as a setting, and '7' or '30m' as the time of a lease.
+    A line can hold only one IPv4 address, so the first address is used. The host name includes its domain,
+    because dnsmasq (2.90, option.c) reads a bare 'ignore' as a setting, and '7' or '30m' as a lease time.
     """
-    four = [str(address) for address in one.addresses if address.version == 4][:1]
-    six = [f"[{address}]" for address in one.addresses if address.version == 6][-MAX_IPV6_LEASES:]
+    ipv4 = [str(address) for address in one.addresses if address.version == 4][:1]
+    ipv6 = [f"[{address}]" for address in one.addresses if address.version == 6][-MAX_IPV6_LEASES:]
     tags = [f"set:{OWN_OPTIONS}", f"set:{client_tag(one)}"] if has_options else []
     name = [f"{one.name}.{domain}"] if one.name else []
     lease_time = [one.options.lease_time] if one.options and one.options.lease_time else []
-    return ",".join([one.mac, *tags, *four, *six, *name, *lease_time]) if four or six else ""
+    return ",".join([one.mac, *tags, *ipv4, *ipv6, *name, *lease_time]) if ipv4 or ipv6 else ""
 
 
 def _names(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
-    """Lines as in hosts(5). Names of other networks need their domain."""
-    for one in known:
-        if one.name:
-            short = f" {one.name}" if own else ""
-            yield from (f"{address} {one.name}.{domain}{short}" for address in one.addresses)
+    """Yield DNS entries in the format of hosts(5). Only the server's own network also gets short names."""
+    for reservation in known:
+        if reservation.name:
+            short = f" {reservation.name}" if own else ""
+            yield from (f"{address} {reservation.name}.{domain}{short}" for address in reservation.addresses)
 
 
 def _ranges(
     addresses: Iterable[ServiceAddress], tags: Mapping[AnyNetwork, str], lease_time: str
 ) -> Iterator[str]:
-    """The subnets, from which reserved addresses alone are given. tags: subnet -> what marks its clients."""
-    for one in addresses:
-        mask = one.subnet.netmask if one.subnet.version == 4 else one.subnet.prefixlen
-        tag = f"set:{tags[one.subnet]}," if one.subnet in tags else ""
-        yield f"dhcp-range={tag}{one.subnet.network_address},static,{mask},{lease_time}"
+    """Yield a static `dhcp-range` line for each subnet, so that dnsmasq assigns only reserved addresses.
+
+    `tags` maps each subnet to the dnsmasq tag of its clients.
+    """
+    for server in addresses:
+        mask = server.subnet.netmask if server.subnet.version == 4 else server.subnet.prefixlen
+        tag = f"set:{tags[server.subnet]}," if server.subnet in tags else ""
+        yield f"dhcp-range={tag}{server.subnet.network_address},static,{mask},{lease_time}"
 
 
 def _advertisements(mtu: int, addresses: Sequence[ServiceAddress], *, default_route: bool) -> Iterator[str]:
     """Yield the settings of router advertisements. The lifetime 0 gives clients no default route."""
     if addresses:
-        lifetime = ROUTER_SECONDS if default_route and any(one.routed for one in addresses) else 0
+        lifetime = ROUTER_SECONDS if default_route and any(server.routed for server in addresses) else 0
         yield "enable-ra"
         yield f"ra-param={DEVICE},mtu:{mtu},0,{lifetime}"

@@ -1,4 +1,4 @@
-"""Compile the DHCPv4 lines of dnsmasq's options file. Pure."""
+"""Compile the DHCPv4 lines of dnsmasq's options file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _NAMES: Final = {
 }
 
 OWN_OPTIONS: Final = "own"
-"""The tag of all clients that have their own complete list of options."""
+"""This dnsmasq tag marks the clients that have their own complete list of DHCP options."""
 
 
 def client_tag(reservation: Reservation) -> str:
@@ -30,7 +30,7 @@ def client_tag(reservation: Reservation) -> str:
 
 
 def client_lines(replies: NetworkReplies, reservations: Iterable[Reservation]) -> dict[str, list[str]]:
-    """Return the lines of each endpoint that can override the options of its subnet, by MAC address."""
+    """Return the dnsmasq option lines of each endpoint that needs individual options, by MAC address."""
     lines = {}
     for reservation in reservations:
         reached = replies.reached_otherwise(reservation.end, reservation.options)
@@ -51,7 +51,10 @@ def client_lines(replies: NetworkReplies, reservations: Iterable[Reservation]) -
 def subnet_lines(
     replies: NetworkReplies, settings: ClientDhcp, tags: Mapping[AnyNetwork, str]
 ) -> Iterator[str]:
-    """Yield the lines for all other endpoints. `tags` is empty if the network has only one subnet."""
+    """Yield the dnsmasq option lines for the endpoints that have no individual options.
+
+    `tags` is empty if the network has only one subnet.
+    """
     for subnet in replies.routers:
         condition = f"tag:{tags[subnet]}," if subnet in tags else ""
         yield from _lines(replies.reply(subnet), f"tag:!{OWN_OPTIONS},{condition}")

@@ -16,14 +16,14 @@ _finding = partial(FindingView, area="daemon", check="DHCP and DNS")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Silent where there are none."""
-    failed = {owner: why for owner, why in facts.services.items() if why}
-    for owner, why in sorted(failed.items()):
+    """Report whether the DHCP and DNS services are running. Report nothing if the host has no service."""
+    failed = {owner: reason for owner, reason in facts.services.items() if reason}
+    for owner, reason in sorted(failed.items()):
         stored = facts.intent.get(owner.topology)
         yield _finding(
             level="error",
             found=(
-                f"the DHCP and DNS service of {owner.entity} is not running on this host: {why}"
+                f"the DHCP and DNS service of {owner.entity} is not running on this host: {reason}"
             ),
             remedy="find out why dnsmasq exits (it is restarted automatically): journalctl -t dnsmasq",
             topology=owner.topology, entity=owner.entity,

@@ -20,14 +20,14 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
-"""This time also covers a restart of dnsmasq by the daemon or by the keeper."""
+"""The health check waits this many seconds for a reply, which is long enough for a restart of dnsmasq."""
 
 IPV6_START_TIMEOUT: Final = scaled(4.0)
 """A new IPv6 address is unusable until duplicate address detection ends, which takes up to two seconds."""
 
 
 def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    """Yield one view for each network. A network has one dnsmasq for each of its bridges on this host."""
+    """Yield the DHCP health of each network. A network has one dnsmasq for each of its local bridges."""
     desired = snapshot.last_pass.desired
     if not desired.services:
         return

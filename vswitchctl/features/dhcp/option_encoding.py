@@ -1,8 +1,8 @@
-"""Write the value of a DHCPv4 option so that dnsmasq sends what the topology says. Pure.
+"""Encode the value of a DHCPv4 option so that dnsmasq sends exactly what the topology declares.
 
 dnsmasq guesses the type of a value from its characters, and skips a line that it cannot parse. The facts
-about dnsmasq are from version 2.90: parse_dhcp_opt in src/option.c, and opttab in src/dhcp-common.c.
-The types of the options are from RFC 2132 and the later RFCs that define them.
+about dnsmasq are from version 2.90: parse_dhcp_opt in src/option.c, and opttab in src/dhcp-common.c. The
+types of the options are from RFC 2132 and the later RFCs that define them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ LEASE_TIME, RENEWAL_TIME, REBINDING_TIME, TFTP_SERVER, BOOT_FILE, CLIENT_FQDN = 
 DOMAIN_SEARCH, SIP_SERVERS, ROUTES, MICROSOFT_ROUTES = 119, 120, 121, 249
 
 MAX_OPTION_BYTES: Final = 255
-"""dnsmasq does not split a longer option as RFC 3396 describes."""
+"""A DHCP option holds at most this many bytes, because dnsmasq does not split long options (RFC 3396)."""
 
 MAX_VALUE_CHARACTERS: Final = 960
 """dnsmasq reads lines of at most 1,024 characters. A line also contains tags and the option's name."""
@@ -42,14 +42,17 @@ _DOMAIN: Final = re.compile(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?")
 
 
 class Encoded(NamedTuple):
-    """The text of a value in dnsmasq's options file, and the value's bytes in a reply."""
+    """An option value as text for dnsmasq's options file, and its size in bytes in a DHCP reply."""
 
     text: str
     size: int
 
 
 class UnservableOption(ValueError):
-    """dnsmasq would drop or change the value. The message continues the words 'DHCP option N'."""
+    """The error for an option value that dnsmasq would drop or change.
+
+    The caller puts the words 'DHCP option N' in front of the message.
+    """
 
     def __init__(self, message: str, remedy: str) -> None:
         super().__init__(message)
@@ -88,7 +91,7 @@ def encode_option(number: int, value: str) -> Encoded:
 
 
 def route_size(destination: IPv4Network) -> int:
-    """Return the bytes of one classless static route (RFC 3442)."""
+    """Return the size of one classless static route in bytes (RFC 3442)."""
     return 1 + (destination.prefixlen + 7) // 8 + 4
 
 
@@ -128,7 +131,8 @@ def _encode_addresses(number: int, items: Sequence[str]) -> Encoded:
 
 def _encode_text(value: str) -> Encoded:
     """Quote the text, so that dnsmasq does not guess its type. dnsmasq may append a zero byte to a text."""
-    if value in ("s", "i"):  # dnsmasq removes these suffixes of numbers even between quotes.
+    # dnsmasq treats 's' and 'i' as size suffixes of a number, and removes them even inside quotes.
+    if value in ("s", "i"):
         raise UnservableOption(f"would be empty with the value '{value}'", "write a longer text")
     return Encoded(f'"{value}"', min(len(value) + 1, MAX_OPTION_BYTES))
 

@@ -1,4 +1,4 @@
-"""Warn before an apply where this host cannot serve DHCP and DNS."""
+"""Warn before a topology is applied if this host cannot serve DHCP and DNS."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.planning.feature_hooks import PlanHooks
 
 
 def service_warnings(topology: str, desired: DesiredState) -> Iterator[str]:
-    """One where dnsmasq is missing, and networks of the topology need it here."""
+    """Yield a warning if the topology needs dnsmasq on this host, but dnsmasq is not installed."""
     owners = {spec.owner for spec in desired.services.values() if spec.owner.topology == topology}
     if owners:
         try:

@@ -1,4 +1,4 @@
-"""Calculate the DHCPv4 options that a client receives, and check whether they fit into a reply. Pure.
+"""Calculate the DHCPv4 options that a client receives, and check whether they fit into a reply.
 
 The compiler and the validation share this code. A topology from an earlier release can contain values that
 dnsmasq cannot serve, so these functions leave such values out instead of raising an error.
@@ -31,7 +31,7 @@ _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME,
 
 
 class Reply(NamedTuple):
-    """The options of a client by their numbers, from the smallest to the largest.
+    """The DHCP options for a client, keyed by option number and sorted by ascending size.
 
     dnsmasq fills a reply from the end of its options file, so this order places the largest option first.
     """
@@ -41,7 +41,7 @@ class Reply(NamedTuple):
 
 
 class NetworkReplies:
-    """The replies of one network's DHCP service."""
+    """Calculates the DHCP options that the clients of one network receive."""
 
     def __init__(self, topology: Topology, name: str, mtu: int) -> None:
         self._topology, self._mtu = topology, mtu
@@ -91,17 +91,17 @@ class NetworkReplies:
             return frozenset()
         node_name, interface_name = split_end(end)
         node, reached = self._topology.nodes[node_name], set[str]()
-        for name, other in node.interfaces.items() if isinstance(node, EndpointNode) else ():
-            has_ipv4 = any(":" not in address for address in other.ip)
+        for name, interface in node.interfaces.items() if isinstance(node, EndpointNode) else ():
+            has_ipv4 = any(":" not in address for address in interface.ip)
             if (
                 name != interface_name
                 and has_ipv4
-                and router_of(self._topology).get(other.network) == self._router
+                and router_of(self._topology).get(interface.network) == self._router
             ):
-                network = self._topology.networks[other.network]
-                if network.dhcp is not None and has_default_route(network, other.dhcp):
+                network = self._topology.networks[interface.network]
+                if network.dhcp is not None and has_default_route(network, interface.dhcp):
                     return frozenset(self._topology.routers[self._router].networks)
-                reached.add(other.network)
+                reached.add(interface.network)
         return frozenset(reached)
 
     def first_without_room(self, reply: Reply, name_length: int, *, with_fqdn: bool) -> int | None:
@@ -163,13 +163,15 @@ class NetworkReplies:
             return
         for name in self._topology.routers[self._router].networks:
             network = self._topology.networks.get(name)
-            for other in routed_subnets(network) if network is not None and name not in reached else ():
+            for routed_subnet in (
+                routed_subnets(network) if network is not None and name not in reached else ()
+            ):
                 if (
-                    isinstance(other, IPv4Network)
-                    and other != subnet
-                    and not any(wider != _DEFAULT and other.subnet_of(wider) for wider, _ in declared)
+                    isinstance(routed_subnet, IPv4Network)
+                    and routed_subnet != subnet
+                    and not any(wider != _DEFAULT and routed_subnet.subnet_of(wider) for wider, _ in declared)
                 ):
-                    yield other, str(gateway)
+                    yield routed_subnet, str(gateway)
 
 
 def declared_options(settings: ClientDhcp) -> Iterator[tuple[tuple[str, ...], int, str]]:
@@ -185,6 +187,7 @@ def declared_options(settings: ClientDhcp) -> Iterator[tuple[tuple[str, ...], in
 def _servable_options(settings: ClientDhcp) -> dict[int, Encoded]:
     options = {}
     for _, number, value in declared_options(settings):
-        with suppress(UnservableOption):  # The check `dhcp_values.unservable` reports the value.
+        # Skip an invalid option value, because `checks_values.py` reports it.
+        with suppress(UnservableOption):
             options[number] = encode_option(number, value)
     return options

@@ -1,4 +1,4 @@
-"""Build the requests to a network's DHCP and DNS service, and the replies of the service. Pure."""
+"""Build the requests and replies of a network's DHCP and DNS service for packet traces."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def as_dhcp_request(request: TraceRequest, headers: Headers, mac: str) -> tuple[
 
 
 def is_served(fields: Headers) -> bool:
-    """Check that the filter in front of the service accepts a packet (docs/design/dhcp.md, "Protection")."""
+    """Check whether the packet filter of the DHCP and DNS service accepts a packet (docs/design/dhcp.md)."""
     return (
         fields.get("udp_dst") in (DNS_PORT, *map(str, DHCP_CLIENT_PORTS))
         or fields.get("tcp_dst") == DNS_PORT
@@ -59,13 +59,15 @@ def is_served(fields: Headers) -> bool:
 def reply_addresses(topology: Topology, network: str, request: Headers) -> Headers:
     """Return the MAC and IP addresses with which the service replies to a request."""
     prefix, version = ("ipv6", 6) if "ipv6_dst" in request else ("nw", 4)
-    own = [text for text in addresses_of_service(topology, network) if ip_address(text).version == version]
+    server_addresses = [
+        text for text in addresses_of_service(topology, network) if ip_address(text).version == version
+    ]
     requested, client = request[f"{prefix}_dst"], request[f"{prefix}_src"]
-    default = own[-1] if ip_address(client).is_link_local else own[0]
+    default = server_addresses[-1] if ip_address(client).is_link_local else server_addresses[0]
     return {
         "dl_src": topology.service_mac(network),
         "dl_dst": request["dl_src"],
-        f"{prefix}_src": requested if requested in own else default,
+        f"{prefix}_src": requested if requested in server_addresses else default,
         f"{prefix}_dst": ALL_DHCP_SERVERS[67] if ip_address(client).is_unspecified else client,
     }
 
