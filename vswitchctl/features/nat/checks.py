@@ -25,7 +25,10 @@ IPV6_STAYS = (
 
 
 def outer_networks(subject: Subject) -> Iterator[Issue]:
-    """A router with NAT has an outer network that no router joins, and a route that leads there."""
+    """Check that each NAT router has an outside network, and a route with a next hop in that network.
+
+    No router may list the outside network under `networks`.
+    """
     for name, router in subject.topology.routers.items():
         path: Path = ("routers", name)
         keys = [key for key in ("nat", "floating", "forwards") if getattr(router, key)]
@@ -51,14 +54,14 @@ def outer_networks(subject: Subject) -> Iterator[Issue]:
 
 
 def _name_outside(subject: Subject, router: Router) -> str:
-    """The remedy: the network of the default route's next hop is the outer one."""
+    """Return the remedy for a missing `outside` key. Suggest the network of the default route's next hop."""
     via = next((route.via for route in router.routes if ip_network(route.to).prefixlen == 0), "")
-    found = (
+    candidates = (
         name
         for name in router.networks
         if via and (network := subject.network(name)) is not None and is_routed(network, via)
     )
-    name = next(found, None)
+    name = next(candidates, None)
     if name is None:
         return "set 'outside' to the network that contains your upstream router, for example 'outside: wan'"
     return f"write 'outside: {name}', and remove network '{name}' from the router's 'networks'"
@@ -107,14 +110,14 @@ def _outer(subject: Subject, name: str, router: Router, network: Network) -> Ite
 
 
 def addresses(subject: Subject) -> Iterator[Issue]:
-    """An outer address belongs to one router, and to nothing else in the outer network."""
+    """Check that each NAT address belongs to one router, and is otherwise unused in the outside network."""
     topology = subject.topology
     shared = sharing_routers(topology)
     if not shared:
         return
     occupied = _OccupiedAddresses(subject)
     for network, names in shared.items():
-        # A pool has at most MAX_POOL addresses, so each address can have an entry.
+        # A NAT pool has at most MAX_POOL addresses, so the dictionary can afford one entry for each address.
         owners: dict[int, str] = {}
         for name in names:
             router, keys = topology.routers[name], dict[int, str]()
@@ -146,7 +149,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
 
 
 class _OccupiedAddresses:
-    """The IPv4 addresses that NAT cannot use in each outer network."""
+    """The IPv4 addresses that NAT cannot use in each outside network."""
 
     def __init__(self, subject: Subject) -> None:
         topology = subject.topology
@@ -218,9 +221,12 @@ def _text(addresses: Range) -> str:
 def _outer_ones(
     subject: Subject, router: Router, inner: _InnerSubnets, addresses: Range, path: Path
 ) -> Iterator[Issue]:
-    """They are addresses of hosts, and not those that are to be translated."""
+    """Check that NAT addresses are unicast host addresses, and are not in the router's inside networks."""
     first, last = IPv4Address(addresses.first), IPv4Address(addresses.last)
-    if any(one.is_multicast or one.is_loopback or one.is_reserved or not int(one) for one in (first, last)):
+    if any(
+        address.is_multicast or address.is_loopback or address.is_reserved or not int(address)
+        for address in (first, last)
+    ):
         yield Issue(
             path,
             f"outside address {_text(addresses)} is not a valid unicast host address",
@@ -249,18 +255,21 @@ def _outer_ones(
 
 
 def outer_machines(subject: Subject) -> Iterator[Issue]:
-    """Machines in an outer network are on a host with an uplink of it, which knows translated connections."""
+    """Warn of endpoints in a NAT router's outside network whose host has no uplink to that network.
+
+    Only a host with such an uplink knows the translated connections.
+    """
     shared = sharing_routers(subject.topology)
     if not shared or not subject.topology.hosts:
         return
     places = placement(subject.topology)
-    leading = {
+    uplink_hosts = {
         network: {places.get(uplink) for uplink in uplinks_of(subject.topology, network)}
         for network in shared
     }
     for placed in subject.interfaces:
         network, host = placed.interface.network, places.get(split_end(placed.end)[0])
-        hosts = leading.get(network)
+        hosts = uplink_hosts.get(network)
         if hosts and host is not None and host not in hosts:
             yield Issue(
                 placed.path,

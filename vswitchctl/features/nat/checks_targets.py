@@ -24,7 +24,10 @@ from vswitchctl.topology.queries.vm_references import VmName, parse_reference
 
 
 def targets(subject: Subject) -> Iterator[Issue]:
-    """What an outer address leads to is one interface with an IPv4 address, in a network of the router."""
+    """Check the target of each floating IP and port forward.
+
+    A target must be exactly one interface that has an IPv4 address in one of the router's networks.
+    """
     for name, router in subject.topology.routers.items():
         if router.outside is None:
             continue
@@ -51,20 +54,20 @@ def targets(subject: Subject) -> Iterator[Issue]:
 
 
 def _repeated_references(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
-    """Report two floating IPs that may lead to the same NIC of a VM that joins by name."""
+    """Report two floating IPs that may lead to the same NIC of a VM that joins through a libvirt network."""
     earlier = defaultdict[tuple[str, str], dict[str, str]](dict)
     for address, text in router.floating.items():
         reference = parse_reference(text)
         if reference is None or inner_ends(subject.topology, router, text):
             continue
         by_mac = earlier[reference.network, reference.domain_name]
-        other = (
+        earlier_ip = (
             by_mac.get(reference.mac) or by_mac.get("")
             if reference.mac
             else next(iter(by_mac.values()), None)
         )
-        if other is not None:
-            message = f"VM {shown(text)} already has the floating IP {other}"
+        if earlier_ip is not None:
+            message = f"VM {shown(text)} already has the floating IP {earlier_ip}"
             remedy = (
                 "replace the second floating IP with port forwards (key 'forwards'). A VM with several "
                 "NICs can have one floating IP per NIC. In that case, write the target of each floating IP "
@@ -75,7 +78,7 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
 
 
 def _joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
-    """Check that a VM which joins the reference's network gets an IPv4 address behind the router."""
+    """Check that a target VM that joins through a libvirt network gets an IPv4 address behind the router."""
     yield from reference_issues(subject, reference, path)
     name, network = reference.network, subject.network(reference.network)
     if network is None:
@@ -147,8 +150,8 @@ def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str |
 
 
 def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
-    """Port forwards have an address that is not a floating one, and ports of their own."""
-    taken: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
+    """Check that each port forward has an outside address, valid targets and no overlapping ports."""
+    ranges_by_address: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
     valid_targets = set[str]()
     for number, forward in enumerate(router.forwards):
         path: Path = ("routers", name, "forwards", number)
@@ -161,11 +164,11 @@ def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
             )
             continue
         first, last = forward.ports
-        others = taken.setdefault((address, forward.protocol), [])
-        # The ranges in `others` are sorted and disjoint, so it is enough to check the last range that starts
-        # at or before `last`.
-        position = bisect_right(others, last, key=itemgetter(0))
-        clash = others[position - 1] if position else None
+        port_ranges = ranges_by_address.setdefault((address, forward.protocol), [])
+        # The port ranges are sorted and disjoint, so it is enough to check the last range that starts at or
+        # before `last`.
+        position = bisect_right(port_ranges, last, key=itemgetter(0))
+        clash = port_ranges[position - 1] if position else None
         if clash is not None and first <= clash[1]:
             message = (
                 f"port {forward.port} of address {IPv4Address(address)} is already forwarded by entry "
@@ -173,7 +176,7 @@ def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
             )
             yield Issue((*path, "port"), message, "choose another port, address or protocol")
         else:
-            insort(others, (first, last, number))
+            insort(port_ranges, (first, last, number))
         yield from _receivers(subject, router, forward, path, valid_targets)
 
 
@@ -182,10 +185,10 @@ def _receivers(
 ) -> Iterator[Issue]:
     """Check the targets of a port forward. `valid_targets` collects the endpoints that passed the check."""
     first, last = forward.ports
-    for at, text in enumerate(forward.to):
+    for index, text in enumerate(forward.to):
         if text in valid_targets:
             continue
-        where: Path = (*path, "to", *([at] if len(forward.to) > 1 else []))
+        where: Path = (*path, "to", *([index] if len(forward.to) > 1 else []))
         end, port = split_port(subject.topology, text)
         if end not in valid_targets:
             issues = list(_target(subject, router, end, where))

@@ -1,4 +1,4 @@
-"""Place the NAT routers on the bridges, according to the gateway role and the kernel of this host."""
+"""Compile the NAT routers of each bridge for this host's gateway role and available kernel modules."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ from vswitchctl.model.switch import LanGateway, SwitchNat
 
 @step(forwarding_plan, attached_outer_hops)
 def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]) -> list[MacLocation]:
-    """Locate the next hops in outer networks, so that other bridges forward to the bridge that translates."""
+    """Return static MAC entries for the next hops of NAT routers in outside networks.
+
+    These entries make the other bridges forward outbound packets to the bridge that performs NAT.
+    """
     locations = []
     for network, hops in outer.items():
         attached, lans = plan.paths[network].attached, plan.links.lans.get(network, {})
@@ -35,7 +38,7 @@ def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]
 def _missing_modules(
     wiring: Wiring, system_datapath: bool, modules: frozenset[str]
 ) -> dict[str, frozenset[str]]:
-    """Return the modules of NAT helpers that each bridge on the kernel datapath cannot use."""
+    """Return the missing kernel modules of NAT helpers, for each bridge on the kernel datapath."""
     return {
         name: modules
         for name, bridge in wiring.ovs.bridges.items()

@@ -1,4 +1,4 @@
-"""Compiles the address translation (NAT) of routers, for the bridges with their outer networks. Pure."""
+"""Compile the NAT rules of routers for the bridges that connect to the routers' outside networks."""
 
 from __future__ import annotations
 
@@ -37,10 +37,11 @@ from vswitchctl.topology.queries.routing import is_routed, outer_router, uplinks
 
 
 class OuterHop(NamedTuple):
-    """A next hop of a router in its outer network.
+    """A next hop of a NAT router in the router's outside network.
 
-    mac: stands for it while the router's packets are not translated. onward, asked: as of `NatHop`. end: the
-    endpoint that it is, or an uplink that leads to it.
+    `mac` is the placeholder destination MAC address of packets that are not translated yet. `onward` is the
+    destination MAC address after translation. `asked` is true if the next hop's real MAC address is not
+    declared and must be resolved. `end` is the next hop's endpoint, or an uplink that leads to the next hop.
     """
 
     router: str
@@ -52,7 +53,10 @@ class OuterHop(NamedTuple):
 
 
 def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
-    """Next hops in an outer network, for each of its routers and behind each uplink."""
+    """Yield the next hops of all NAT routers in an outside network.
+
+    A next hop that is not an endpoint of the topology is yielded once for each uplink.
+    """
     names = sharing_routers(topology).get(network, ())
     ends = _ends(topology, network) if names else {}
     for name in names:
@@ -81,7 +85,11 @@ def _ends(topology: Topology, network: str) -> dict[str, str]:
 
 
 class OnLan(NamedTuple):
-    """Outer addresses of a network on a physical LAN: see `LanGateway`."""
+    """The NAT addresses of an outside network on a physical LAN, grouped by the host that serves them.
+
+    The active gateway host serves the addresses in `pool`. `own` contains the floating IPs of this host, and
+    `others` contains the floating IPs of other hosts.
+    """
 
     pool: tuple[int, ...] = ()
     own: tuple[int, ...] = ()
@@ -89,7 +97,7 @@ class OnLan(NamedTuple):
 
 
 class NatPlan:
-    """The translations of all routers, without the ports of bridges. here: the bridges of this host."""
+    """The NAT rules of all routers, without OpenFlow port numbers. `here` names this host's bridges."""
 
     def __init__(
         self,
@@ -114,24 +122,34 @@ class NatPlan:
         }
 
     def on_lan(self, network: str) -> OnLan:
-        """The outer addresses of all its routers."""
+        """Return the NAT addresses of all routers that use this outside network."""
         routers = self._of.get(network, {}).values()
-        floating = [one for router in routers for one in router.floating if not one.pooled]
-        single = {one.address for one in floating}
+        floating = [
+            floating_ip for router in routers for floating_ip in router.floating if not floating_ip.pooled
+        ]
+        floating_addresses = {floating_ip.address for floating_ip in floating}
         return OnLan(
             tuple(
-                sorted(address for router in routers for address in router.single if address not in single)
+                sorted(
+                    address
+                    for router in routers
+                    for address in router.single
+                    if address not in floating_addresses
+                )
             ),
-            tuple(sorted(one.address for one in floating if not one.elsewhere)),
-            tuple(sorted(one.address for one in floating if one.elsewhere)),
+            tuple(sorted(floating_ip.address for floating_ip in floating if not floating_ip.elsewhere)),
+            tuple(sorted(floating_ip.address for floating_ip in floating if floating_ip.elsewhere)),
         )
 
     def at(self, bridge: str, hops: Mapping[str, list[NatHop]]) -> Iterator[SwitchNat]:
-        """The translations at a bridge: where packets enter an outer network. hops: by router."""
+        """Yield the NAT routers whose packets enter their outside network at this bridge.
+
+        `hops` maps the name of each router to its next hops on the bridge.
+        """
         for network, bridges in self._entries.items():
             for name, router in self._of[network].items() if bridge in bridges else ():
-                found = tuple(sorted(hops.get(name, ())))
-                yield replace(router, hops=found) if found else router
+                router_hops = tuple(sorted(hops.get(name, ())))
+                yield replace(router, hops=router_hops) if router_hops else router
 
 
 def _router(
@@ -147,9 +165,11 @@ def _router(
     gateways = {int(ip_address(text)) for text in topology.networks[network].gateway}
     parts = (part for addresses in ranges for part in _apart(addresses, gateways))
     prefixes = {prefix for part in parts for prefix in part.prefixes}
-    single = {one for addresses in ranges for one in range(addresses.first, addresses.last + 1)}
+    all_addresses = {
+        address for addresses in ranges for address in range(addresses.first, addresses.last + 1)
+    }
     floating = tuple(_floating(topology, router))
-    assigned = {one.number for one in floating}
+    assigned = {floating_ip.number for floating_ip in floating}
     return SwitchNat(
         numbers[name],
         Owner(topology.name, f"routers/{name}"),
@@ -162,7 +182,7 @@ def _router(
         floating,
         tuple(_forwards(topology, router)),
         tuple(sorted(prefixes)),
-        tuple(sorted(single - gateways)),
+        tuple(sorted(all_addresses - gateways)),
         inside=_inside_prefixes(topology, router, prefixes),
         unassigned=tuple(
             (pool_range(address).first, number)
@@ -175,7 +195,7 @@ def _router(
 def _inside_prefixes(
     topology: Topology, router: Router, outer_prefixes: Iterable[Prefix]
 ) -> tuple[Prefix, ...]:
-    """Return the IPv4 prefixes that are behind a router, and not on the side of its outer network.
+    """Return the IPv4 prefixes that are on the inside of a NAT router.
 
     These prefixes are the subnets of the router's networks, and the destinations of its routes that have an
     inside next hop. The longest prefix decides, as in routing. A default route is ignored, because it does
@@ -204,9 +224,12 @@ def _inside_prefixes(
 
 
 def _apart(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
-    """The same addresses, with a gateway among them by itself: it has flows of its own in route."""
+    """Split an address range so that each gateway address forms a separate range.
+
+    A gateway address has its own flows in the routing table.
+    """
     first = addresses.first
-    for gateway in sorted(one for one in gateways if one in addresses):
+    for gateway in sorted(address for address in gateways if address in addresses):
         if first < gateway:
             yield Range(first, gateway - 1)
         yield Range(gateway, gateway)
@@ -223,7 +246,10 @@ def _at_hosts(
     paths: Mapping[str, Forwarding],
     here: Collection[str],
 ) -> SwitchNat:
-    """The router with the hosts that translate, where several are on the LAN of its outer network."""
+    """Decide which host translates each floating IP of a router, and return the updated router.
+
+    The decision is needed only if the outside network is on a physical LAN that several hosts share.
+    """
     lans = links.lans.get(network, {})
     declared = topology.routers[router.owner.entity.removeprefix("routers/")]
     if not lans or leaves_by_an_endpoint(topology, declared):
@@ -237,41 +263,43 @@ def _at_hosts(
         if (switch := links.attached[interface.network].get(end)) is not None
     }
     floating = []
-    for one in router.floating:
-        uplink = _way_out(bridges.get(one.inner), paths[network], lans)
-        if uplink is None or one.inner in forwarded:
-            floating.append(one._replace(pooled=True))
+    for floating_ip in router.floating:
+        uplink = _way_out(bridges.get(floating_ip.inner), paths[network], lans)
+        if uplink is None or floating_ip.inner in forwarded:
+            floating.append(floating_ip._replace(pooled=True))
             continue
         mac = mac_number(topology.lan_gateway_mac(network, uplink))
-        floating.append(one._replace(elsewhere=0 if paths[network].attached[uplink] in here else mac))
+        floating.append(floating_ip._replace(elsewhere=0 if paths[network].attached[uplink] in here else mac))
     host = mac_number(topology.nat_host_mac(network))
     return replace(router, floating=tuple(floating), host=host)
 
 
 def _way_out(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> str | None:
-    """The uplink by which packets from a switch reach the LAN."""
-    found = {paths.attached[uplink]: uplink for uplink in lans if uplink in paths.attached}
+    """Return the uplink through which packets from a switch reach the physical LAN, or None."""
+    uplink_by_switch = {paths.attached[uplink]: uplink for uplink in lans if uplink in paths.attached}
     for lan in sorted(set(lans.values())):
-        at = switch
-        while at is not None and at not in found:
-            at = paths.next_hop.get((at, lan))
-        if at is not None:
-            return found[at]
+        current = switch
+        while current is not None and current not in uplink_by_switch:
+            current = paths.next_hop.get((current, lan))
+        if current is not None:
+            return uplink_by_switch[current]
     return None
 
 
 def _floating(topology: Topology, router: Router) -> Iterator[FloatingNat]:
     for number, address in enumerate(router.floating, 1):
-        found = floating_target(topology, router, address)
-        if found is not None:
-            yield FloatingNat(number, pool_range(address).first, found.address)
+        resolved = floating_target(topology, router, address)
+        if resolved is not None:
+            yield FloatingNat(number, pool_range(address).first, resolved.address)
 
 
 def _forwards(topology: Topology, router: Router) -> Iterator[ForwardNat]:
     for number, forward in enumerate(router.forwards, 1):
         address = forward_address(router, forward)
-        found = [target(topology, router, text) for text in forward.to]
-        targets = tuple((one.address, one.port) for one in found if one is not None)
+        resolved = [target(topology, router, text) for text in forward.to]
+        targets = tuple(
+            (destination.address, destination.port) for destination in resolved if destination is not None
+        )
         if address is not None and targets:
             masks = tuple(port_masks([forward.port]))
             yield ForwardNat(number, address, PROTOCOLS[forward.protocol], masks, targets)
@@ -284,7 +312,7 @@ def nat_plan(plan: ForwardingPlan, zones: Mapping[str, int]) -> NatPlan:
 
 @step(forwarding_plan)
 def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
-    """Return the next hops of each outer network that are connected to a switch."""
+    """Return the next hops of each outside network that are connected to a switch."""
     return {
         network: [
             hop for hop in outer_hops(plan.topology, network) if hop.end in plan.paths[network].attached

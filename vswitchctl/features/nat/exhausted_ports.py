@@ -1,4 +1,4 @@
-"""Routers that find no free port for new connections (NAT), by what their switches drop."""
+"""Detect NAT routers that have no free port for new connections, using the drop counters of the switches."""
 
 from __future__ import annotations
 
@@ -17,11 +17,17 @@ from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.time_scale import scaled
 
 EXHAUSTION_TIMEOUT = scaled(60.0)
-"""Seconds after its last drop for which a router counts as exhausted: clients try again ever later."""
+"""A router counts as out of NAT ports for this many seconds after its last drop.
+
+The time is long because clients wait longer before each retry.
+"""
 
 
 class ExhaustedRouter(NamedTuple):
-    """pool: its addresses, as the file has them. source: 'file:line' of the router."""
+    """A router with source NAT, with the details that a report about exhausted ports needs.
+
+    `pool` is the NAT pool as written in the topology file. `source` is the 'file:line' of the router.
+    """
 
     topology: str
     router: str
@@ -34,7 +40,7 @@ class ExhaustedRouter(NamedTuple):
 
     @property
     def text(self) -> str:
-        """A sentence without its full stop."""
+        """Describe the lack of NAT ports in one sentence, without a final full stop."""
         return (
             f"router {self.router} drops new outbound connections: either NAT pool {self.pool} has no free "
             "port for their destination, or the router has reached its connection limit"
@@ -42,14 +48,14 @@ class ExhaustedRouter(NamedTuple):
 
     @property
     def larger_pool(self) -> str:
-        """A pool of four addresses, or of twice as many addresses as the router has."""
+        """Suggest a NAT pool of twice the current size, with at least 4 and at most MAX_POOL addresses."""
         first, last = pool_range(self.pool)
         end = first + min(max(4, 2 * (last - first + 1)), MAX_POOL) - 1
         return f"{IPv4Address(first)}-{IPv4Address(end)}"
 
     @property
     def remedy(self) -> str:
-        """The remedy as a clause of an event's message."""
+        """Return the advice that follows the problem in an event about exhausted NAT ports."""
         return (
             f"declare a larger NAT pool of unused addresses, for example 'nat: {self.larger_pool}'. If the "
             "router has reached its connection limit, run 'vswitchctl doctor' to see how to raise the limit"
@@ -57,7 +63,7 @@ class ExhaustedRouter(NamedTuple):
 
 
 class ExhaustedPorts:
-    """Compares what was dropped with what had been at the last call. Thread-safe."""
+    """Detects exhausted NAT ports by comparing drop counters between calls. The class is thread-safe."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -69,18 +75,24 @@ class ExhaustedPorts:
     def __call__(
         self, intent: Intent, counts: Iterable[Mapping[int, tuple[int, int]]]
     ) -> tuple[ExhaustedRouter, ...]:
-        """The routers without a free port now. counts: (packets, bytes) by cookie, of each bridge."""
+        """Return the routers that have recently dropped connections for lack of a free NAT port.
+
+        `counts` has one mapping for each bridge, from flow cookies to (packets, bytes).
+        """
         routers = {router.owner: router for router in source_nat_routers(intent)}
-        marks = {owner: cookie(owner, EXHAUSTED_RULE) for owner in routers}
-        of_bridges = tuple(counts)
+        cookies = {owner: cookie(owner, EXHAUSTED_RULE) for owner in routers}
+        bridge_counts = tuple(counts)
         dropped = {
-            owner: sum(one.get(mark, (0, 0))[0] for one in of_bridges) for owner, mark in marks.items()
+            owner: sum(counters.get(drop_cookie, (0, 0))[0] for counters in bridge_counts)
+            for owner, drop_cookie in cookies.items()
         }
         now = self._clock()
         with self._lock:
-            # What was counted before this daemon looked may be long ago.
-            before = dropped if self._dropped is None else self._dropped
-            self._since |= {owner: now for owner, count in dropped.items() if count > before.get(owner, 0)}
+            # The first call only records the counters, because the drops that they show may be old.
+            previous_drops = dropped if self._dropped is None else self._dropped
+            self._since |= {
+                owner: now for owner, count in dropped.items() if count > previous_drops.get(owner, 0)
+            }
             # Ignore the drops that happened before the router's pool was changed.
             pools = {owner: router.pool for owner, router in routers.items()}
             self._since = {
@@ -101,7 +113,7 @@ class ExhaustedPorts:
 
 
 def source_nat_routers(intent: Intent) -> Iterator[ExhaustedRouter]:
-    """Every router with source NAT, as if it were exhausted."""
+    """Yield every router that has source NAT, whether or not its ports are exhausted."""
     for name, stored in intent.items():
         for router, declared in stored.topology.routers.items():
             if declared.nat is not None:
@@ -109,7 +121,10 @@ def source_nat_routers(intent: Intent) -> Iterator[ExhaustedRouter]:
 
 
 def report_exhaustion(routers: Iterable[ExhaustedRouter]) -> Detection:
-    """Return an event for each router. `doctor` gets the same faults from the health monitor."""
+    """Return an event for each router that has no free NAT port.
+
+    The `doctor` command learns of these routers from the health monitor instead.
+    """
     return Detection(events={("nat", router.topology, router.router): _event(router) for router in routers})
 
 

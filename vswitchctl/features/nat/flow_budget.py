@@ -16,9 +16,9 @@ MAX_FORWARD_FLOWS = 30_000
 """Maximum number of flows that all port forwards of one topology may need on one host."""
 
 MIN_SHARES = 16
-"""A forward with several targets divides the clients' ports into at least this many shares.
+"""A port forward with several targets splits the clients' source ports into at least this many groups.
 
-The flows are built in openflow_apps/nat/app.py. A unit test compares them with the count of this module.
+The flows are built in openflow_apps/nat/app.py. A unit test compares their number with this module's count.
 """
 
 
@@ -42,7 +42,7 @@ def _measure_forwards(topology: Topology) -> Usage:
             network_flows[router.outside or ""] += flows
     if not forward_flows:
         return Usage()
-    # Every bridge where frames enter the outer network has its own copy of the flows.
+    # Every bridge where frames enter the outside network has its own copy of the port forwarding flows.
     links, hosts = wires(topology), placement(topology)
     host_flows = Counter[str | None]()
     for network, flows in network_flows.items():

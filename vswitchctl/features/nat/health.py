@@ -34,11 +34,13 @@ RETRY_INTERVAL: Final = scaled(6.0)
 (resolv.conf(5)), and TCP sends its first retries after 1, 2 and 4 s (RFC 6298)."""
 
 MIN_CONNECTIONS: Final = 256
-"""A router with fewer connections cannot have used all ports of a range."""
+"""A router with fewer connections than this cannot have run out of NAT ports."""
 
 REMAINING_SHARE: Final = 0.9
-"""Between the retries of clients, the pool still counts as full if the router has at least this fraction of
-the connections that it had during the drops."""
+"""A NAT pool still counts as full while the router keeps this fraction of its peak connection count.
+
+The peak is measured while connections are dropped. This rule covers the pauses between the clients' retries.
+"""
 
 
 class NatUsage(NamedTuple):
@@ -54,12 +56,15 @@ class NatUsage(NamedTuple):
 
 
 class NatJudge:
-    """Decides whether a NAT is full. It remembers how many connections each router had during its drops."""
+    """Decides whether a router's NAT is full, from its recent drops and its number of connections."""
 
     def __init__(self) -> None:
         self._peaks: dict[Owner, int] = {}
-        """The highest number of connections of each router during its drops. The value is 0 if the connection
-        limit caused the drops, because a comparison with the limit then shows when the drops end."""
+        """This dictionary holds each router's peak connection count while the router drops connections.
+
+        The value is 0 if the connection limit caused the drops. A comparison with the limit then shows when
+        the drops end.
+        """
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
         view = partial(
@@ -69,13 +74,13 @@ class NatJudge:
         if not self._drops_continue(router.owner, usage, at_limit) and not at_limit:
             return view(health=Health.OK)
         if at_limit:
-            why = f"the router has reached its limit of {usage.limit} connections"
+            detail = f"the router has reached its limit of {usage.limit} connections"
             remedy = (
                 "End the connections that are not needed (vswitchctl conns lists them). To learn how to "
                 f"raise the limit, run: vswitchctl doctor --host {host}"
             )
         else:
-            why = (
+            detail = (
                 f"the NAT pool {router.pool} has no free port for the destination of these connections, or "
                 "the connection table is full"
             )
@@ -85,7 +90,7 @@ class NatJudge:
             )
         return view(
             health=Health.DEGRADED,
-            reason=f"the NAT of router {router.router} drops new connections on host {host}: {why}",
+            reason=f"the NAT of router {router.router} drops new connections on host {host}: {detail}",
             remedy=remedy,
             cause=f"nat:{router.owner.text}",
             blocks=(Blockage(nat_router=router.router),),
@@ -124,13 +129,15 @@ class NatObserver:
         if not bridges:
             return
         for name in bridges:
-            if not self._sources.loop.at(name).openflow.connected(name):  # Reading would wait for a session.
+            # Fail at once, because reading the counters would block until the bridge has an OpenFlow session.
+            if not self._sources.loop.at(name).openflow.connected(name):
                 raise Unreachable(f"bridge {name} has no OpenFlow session")
         self._read_drops(snapshot.intent, bridges)
         drop_ages = self._exhausted_ports.drop_ages()
         appctl = self._sources.appctl
         limits = [limits_of(datapath, appctl) for datapath in bridge_of_each(bridges)]
-        # Open vSwitch counts a zone only if the zone has a limit. Without limits, there is only one tenant.
+        # Open vSwitch counts the connections of a zone only if the zone has a limit. Zones have no limits if
+        # there is only one tenant, so the total of the whole table is used in that case.
         needs_total = drop_ages and "netdev" in bridge_of_each(bridges)
         total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
         for router in routers:
@@ -139,7 +146,7 @@ class NatObserver:
             yield self._judge.view(router, NatUsage(drop_ages.get(router.owner), *count), snapshot.host)
 
     def detect_exhaustion(self) -> Detection:
-        """Report the routers that drop new connections. These regular reads also date the drops."""
+        """Report the routers that drop new connections, and record when each drop was noticed."""
         names = self._sources.read_names()
         return report_exhaustion(self._read_drops(names.intent, names.bridges))
 

@@ -1,4 +1,4 @@
-"""Which hosts of a physical LAN may translate addresses for a router (source NAT, port forwards). Pure."""
+"""Determine which hosts on a physical LAN can perform source NAT and port forwarding for a router."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from vswitchctl.topology.queries.nat import leaves_by_an_endpoint, lone_addresse
 
 
 class Candidate(NamedTuple):
-    """A host that may translate. mark: of its heartbeats."""
+    """A host that can become the active gateway host. `mark` identifies the host in heartbeat frames."""
 
     mark: int
     host: str
 
 
 class SharedRouter(NamedTuple):
-    """A router for which one of several hosts translates: the first one of `order` that is there.
+    """A NAT router that can fail over between hosts. The first live host in `order` is active.
 
-    floating: addresses that are translated elsewhere, at the host of their interface.
+    `floating` contains the floating IPs that are instead translated on the host of their interface.
     """
 
     name: str
@@ -32,7 +32,7 @@ class SharedRouter(NamedTuple):
 
 
 def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
-    """The routers with an outer network on a LAN of several hosts."""
+    """Return the NAT routers whose outside network is on a physical LAN that several hosts share."""
     outside = {name: router.outside for name, router in topology.routers.items() if router.outside}
     if not outside:
         return ()
@@ -52,15 +52,15 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
 
 
 def host_to_copy(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
-    """The host that has the connections which this one needs, '' for none.
+    """Return the host from which this host must copy NAT connections, or '' if there is no such host.
 
-    The next one in line copies them from the host that translates. taken: this host has just taken over, from
-    the one behind it.
+    The first standby host copies from the active gateway host. `taken` is true if this host has just become
+    active. This host then copies from the next live host in `order`, which was active before.
     """
-    position = next((number for number, one in enumerate(order) if one.host == host), None)
+    position = next((number for number, candidate in enumerate(order) if candidate.host == host), None)
     if position is None:
         return ""
     if taken:
-        return next((one.host for one in order[position + 1 :] if one.mark in heard), "")
-    before = [one.host for one in order[:position] if one.mark in heard]
-    return before[0] if len(before) == 1 else ""
+        return next((candidate.host for candidate in order[position + 1 :] if candidate.mark in heard), "")
+    earlier_hosts = [candidate.host for candidate in order[:position] if candidate.mark in heard]
+    return earlier_hosts[0] if len(earlier_hosts) == 1 else ""

@@ -1,4 +1,4 @@
-"""Counters of address translation (NAT) by router, from the switches' counters by cookie. Pure."""
+"""Calculate the NAT metrics of each router from the flow counters of the switches."""
 
 from __future__ import annotations
 
@@ -22,8 +22,11 @@ from vswitchctl.pipeline.cookies import cookie, rule_number, without_rule
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_DONE
 
 NAT_TABLES = frozenset({NAT_OUT.id, NAT_IN.id, NAT_FRAGMENTS.id, NAT_OUT_DONE.id})
-"""nat_out_done counts the packets without a free port. It also counts the first packet of an outbound FTP or
-TFTP connection a second time."""
+"""The NAT metrics come from the counters of these OpenFlow tables.
+
+The table nat_out_done counts the packets that found no free port. That table also counts the first packet of
+an outbound FTP or TFTP connection a second time.
+"""
 
 DROPPED = "dropped"
 
@@ -33,11 +36,11 @@ _KINDS = (
     (FORWARD_RULE, "forward"),
     (FLOATING_RULE, "floating"),
 )
-"""The first number of each kind of rule, downwards."""
+"""This table lists the lowest rule number of each kind of NAT rule, in descending order."""
 
 
 class RouterCounted(NamedTuple):
-    """kind: 'source', 'floating', 'forward', or DROPPED."""
+    """The counters of a router for one `kind` of NAT: 'source', 'floating', 'forward' or 'dropped'."""
 
     topology: str
     tenant: str
@@ -48,20 +51,20 @@ class RouterCounted(NamedTuple):
 
 
 def by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounted]:
-    """Every kind of every router with an outer network, with what all bridges counted for it."""
+    """Yield the counters of each NAT router for each kind of NAT, summed over all bridges."""
     sums: dict[tuple[int, str], tuple[int, int]] = defaultdict(lambda: (0, 0))
     for bridge_counts in counts.values():
-        for mark, (packets, octets) in bridge_counts.rules.items():
-            kind = next((kind for first, kind in _KINDS if rule_number(mark) >= first), None)
-            if kind is not None and rule_number(mark) != INSIDE_SOURCE_RULE:
-                total = sums[without_rule(mark), kind]
-                sums[without_rule(mark), kind] = total[0] + packets, total[1] + octets
+        for flow_cookie, (packets, byte_count) in bridge_counts.rules.items():
+            kind = next((kind for first, kind in _KINDS if rule_number(flow_cookie) >= first), None)
+            if kind is not None and rule_number(flow_cookie) != INSIDE_SOURCE_RULE:
+                total = sums[without_rule(flow_cookie), kind]
+                sums[without_rule(flow_cookie), kind] = total[0] + packets, total[1] + byte_count
     for name, stored in sorted(intent.items()):
         for router, declared in stored.topology.routers.items():
             if declared.outside is not None:
-                mark = cookie(Owner(name, f"routers/{router}"))
+                flow_cookie = cookie(Owner(name, f"routers/{router}"))
                 for _, kind in _KINDS:
-                    yield RouterCounted(name, declared.tenant, router, kind, *sums[mark, kind])
+                    yield RouterCounted(name, declared.tenant, router, kind, *sums[flow_cookie, kind])
 
 
 def _count_translations(intent: Intent, _tenants: Tenants, counts: Counts) -> Iterator[Increment]:

@@ -1,7 +1,7 @@
-"""What a router translates (NAT), and which connections have a translation from before a change. Pure.
+"""Find the connections whose NAT translation no longer matches the topology.
 
-Conntrack goes on with the first translation of a connection for as long as packets come. So a stream would
-leave from an address that may belong to another tenant by now, or come in by a port that is not forwarded.
+Conntrack keeps the original translation of a connection as long as packets arrive. An old connection could
+therefore use an address that now belongs to another tenant, or a port that is no longer forwarded.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ class _Forward(NamedTuple):
 
 
 class Translations(NamedTuple):
-    """What a router translates. floating: outer address -> the one inside."""
+    """The NAT rules of one router. `floating` maps each floating IP to its inside address."""
 
     pool: Range | None
     floating: dict[int, int]
     forwards: tuple[_Forward, ...]
 
     def has(self, connection: Connection) -> bool:
-        """Whether a connection could have its translation now, too."""
+        """Check whether the current NAT rules still allow the translation that a connection uses."""
         original, reply = connection.original, connection.reply
         if "dst" in connection.translated:
             outer, port = original.destination, original.destination_port
@@ -41,21 +41,23 @@ class Translations(NamedTuple):
             inner, inner_port = original.source, original.source_port
         else:
             return True
-        address, behind = int(IPv4Address(outer)), int(IPv4Address(inner))
-        if self.floating.get(address) == behind:
+        address, inside_address = int(IPv4Address(outer)), int(IPv4Address(inner))
+        if self.floating.get(address) == inside_address:
             return True
         ports = [(port, inner_port)]
         control_port = _control_port(connection)
         if control_port is not None:
             ports.append((control_port, control_port))
         may_use_pool = control_port is not None or "dst" not in connection.translated
-        if may_use_pool and address in (self.pool or ()) and behind not in self.floating.values():
+        if may_use_pool and address in (self.pool or ()) and inside_address not in self.floating.values():
             return True
         return any(
             (forward.protocol, forward.address) == (connection.protocol, address)
             and forward.ports[0] <= port <= forward.ports[1]
             and any(
-                one and (one.address, one.port or port) == (behind, inner_port) for one in forward.targets
+                destination
+                and (destination.address, destination.port or port) == (inside_address, inner_port)
+                for destination in forward.targets
             )
             for forward in self.forwards
             for port, inner_port in ports
@@ -75,7 +77,7 @@ def _control_port(connection: Connection) -> int | None:
 
 
 def translations(topology: Topology | None, name: str) -> Translations | None:
-    """None where there is no such router, or it has no outer network."""
+    """Return the NAT rules of a router, or None if the router does not exist or has no outside network."""
     router = None if topology is None else topology.routers.get(name)
     if topology is None or router is None or router.outside is None:
         return None
@@ -84,22 +86,25 @@ def translations(topology: Topology | None, name: str) -> Translations | None:
     }
     return Translations(
         None if router.nat is None else pool_range(router.nat),
-        {address: one.address for address, one in floating.items() if one is not None},
+        {address: resolved.address for address, resolved in floating.items() if resolved is not None},
         tuple(
             _Forward(
-                one.protocol,
-                forward_address(router, one) or 0,
-                one.ports,
-                tuple(target(topology, router, text) for text in one.to),
+                forward.protocol,
+                forward_address(router, forward) or 0,
+                forward.ports,
+                tuple(target(topology, router, text) for text in forward.to),
             )
-            for one in router.forwards
+            for forward in router.forwards
         ),
     )
 
 
 def changed_translations(before: Topology | None, now: Topology) -> Iterator[tuple[str, Translations]]:
-    """Routers that may translate otherwise than before. before: None where that is not known."""
+    """Yield the name and the new NAT rules of each router whose rules may have changed.
+
+    `before` is the previous topology, or None if the previous topology is unknown.
+    """
     for name in now.routers:
-        found = translations(now, name)
-        if found is not None and found != translations(before, name):
-            yield name, found
+        rules = translations(now, name)
+        if rules is not None and rules != translations(before, name):
+            yield name, rules

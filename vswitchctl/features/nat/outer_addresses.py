@@ -1,7 +1,7 @@
-"""Find the addresses that NAT routers have in their outer networks, and the uplinks that carry them. Pure.
+"""Find the addresses that NAT routers have in their outside networks, and the uplinks that carry them.
 
-Another system on the LAN may have used an outer address before. An outer address is therefore announced
-whenever its `Placement` is new, even if the topology knows no former holder.
+Another device on the LAN may have used an outside address before. The daemon therefore announces an address
+whenever its purpose or its uplinks change, even if the topology has no previous user of the address.
 """
 
 from __future__ import annotations
@@ -15,14 +15,17 @@ from vswitchctl.topology.queries.nat import sharing_routers
 
 
 class Placement(NamedTuple):
-    """The purpose of an outer address, and the bridge, port and VLAN of each uplink that has a link."""
+    """The purpose of an outside address, and the bridge, port and VLAN of each uplink whose link is up."""
 
     use: str
     uplinks: frozenset[tuple[str, int, int | None]]
 
 
 def placements(topology: Topology, ports: Mapping[tuple[str, str], int]) -> dict[Address, Placement]:
-    """Return the placement of each outer address. `ports` maps a bridge and a link's end to a port number."""
+    """Return the purpose and the uplinks of each outside address of the NAT routers.
+
+    `ports` maps a bridge and the name of a connected node to the OpenFlow port number.
+    """
     uplinks = {
         network: frozenset(
             (bridge, port, node.trunk.get(network))

@@ -1,4 +1,4 @@
-"""Background work of NAT: set the UDP timeouts, and copy connections to the standby host."""
+"""Create the NAT workers, which set the UDP timeouts and copy connections to the standby host."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""A copy of translated connections (source NAT, port forwards) at the host that would take over.
+"""Copy the connections of source NAT and port forwards to the standby host, so that they survive a failover.
 
-One host of a physical LAN translates by the pools of routers. The next one in line copies its conntrack
-entries every few seconds, as for a live migration, so that connections go on when that host fails. A host
-that is back copies them once, from the one that it takes over from.
+On a physical LAN, only the active gateway host uses the NAT pools of the routers. The first standby host
+copies the active host's conntrack entries every few seconds, in the same way as for a live migration. A host
+that recovers and becomes active again copies the entries once from the host that it replaces.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 LOG = logging.getLogger(__name__)
 
 INTERVAL = 5.0
-"""Seconds between copies: connections that are younger are lost with their host."""
+"""NAT connections are copied at this interval, in seconds. A failover loses any newer connections."""
 
 TCP_REFRESH_INTERVAL = 60.0
 """The copies of TCP connections are written again at this interval. The active host sends only changes, so a
@@ -50,7 +50,7 @@ class _Copy(NamedTuple):
 
 
 class NatStandby(Worker, Watcher):
-    """Thread-safe."""
+    """A thread-safe worker that copies NAT connections from the active gateway host to this host."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, peers: Peers, appctl: Unixctl) -> None:
         super().__init__("copy NAT connections to the standby host", self._look)
@@ -63,38 +63,43 @@ class NatStandby(Worker, Watcher):
         self._translating: frozenset[Owner] = frozenset()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
-        was, now = ((one.desired.answered, one.ovs and one.ovs.heard) for one in (before, after))
-        if after.changes or was != now:
+        """Wake the worker if the configuration, the gateway role or the set of live hosts has changed."""
+        old_state, new_state = (
+            (result.desired.answered, result.ovs and result.ovs.heard) for result in (before, after)
+        )
+        if after.changes or old_state != new_state:
             self.wake()
 
     def _look(self) -> float | None:
-        """See `Worker`."""
-        last = self._loop.snapshot().last_pass
-        heard = frozenset[int]().union(*(last.ovs.heard.values() if last.ovs else ()))
-        settled, retries, follows = set[Owner](), False, False
+        """Copy the NAT connections that this host needs. Return the seconds until the next run, or None."""
+        last_pass = self._loop.snapshot().last_pass
+        heartbeats = frozenset[int]().union(*(last_pass.ovs.heard.values() if last_pass.ovs else ()))
+        settled, needs_retry, is_standby = set[Owner](), False, False
         for owner, zone, router in tuple(self._shared()):
-            here = last.desired.answers_for(owner.topology, router.network)
-            # Its own copy is of the host that failed; the next one in line may have an old one.
-            taken = here and owner not in self._translating and owner not in self._copies
+            is_active = last_pass.desired.answers_for(owner.topology, router.network)
+            # A standby host that becomes active keeps the connections that it copied from the failed host.
+            # The copy on the next standby host may be older.
+            is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
-            if taken or not here:
-                source = host_to_copy(router.order, self._loop.host, heard, taken=taken)
+            if is_taking_over or not is_active:
+                source = host_to_copy(router.order, self._loop.host, heartbeats, taken=is_taking_over)
             done = not source or self._copy(owner, zone, router, source)
-            if here:
+            if is_active:
                 self._copies.pop(owner, None)
-                retries |= not done
-                # A host that has just started does not hear yet the one that it takes over from.
-                if done and (source or not taken or router.order[-1].host == self._loop.host):
+                needs_retry |= not done
+                # A host that has just started has no heartbeat from the previously active host yet. Its
+                # takeover therefore stays incomplete until it has copied the connections, unless it is the
+                # last candidate.
+                if done and (source or not is_taking_over or router.order[-1].host == self._loop.host):
                     settled.add(owner)
-            follows |= bool(source) and not here
+            is_standby |= bool(source) and not is_active
         self._translating = frozenset(settled)
-        if retries:
+        if needs_retry:
             return RETRY_SECONDS
-        return INTERVAL if follows else None
+        return INTERVAL if is_standby else None
 
     def _shared(self) -> Iterator[tuple[Owner, int, SharedRouter]]:
-        """Routers with their conntrack zones."""
+        """Yield each NAT router that can fail over between hosts, with its owner and conntrack zone."""
         intent = self._read()
         self._routers = {name: self._routers.get(name) or Latest(shared_routers) for name in intent}
         for name, stored in intent.items():
@@ -104,16 +109,16 @@ class NatStandby(Worker, Watcher):
                     yield Owner(name, entity), stored.zones[entity], router
 
     def _copy(self, owner: Owner, zone: int, router: SharedRouter, source: str) -> bool:
-        """Whether it was copied."""
-        table, known = connection_table(self._loop, self._appctl), self._copies.get(owner)
+        """Copy the NAT connections of a router from the host `source`, and return True on success."""
+        table, last_copy = connection_table(self._loop, self._appctl), self._copies.get(owner)
         if table is None:
             return False
-        if known is None or known.source != source:
-            known = _Copy(source)
+        if last_copy is None or last_copy.source != source:
+            last_copy = _Copy(source)
         try:
-            self._copies[owner] = self._transfer(table, owner, zone, known, router.floating)
+            self._copies[owner] = self._transfer(table, owner, zone, last_copy, router.floating)
         except VswitchctlError as error:
-            if known.reading or owner not in self._copies:
+            if last_copy.reading or owner not in self._copies:
                 LOG.warning(
                     "cannot copy the NAT connections from host %s: %s",
                     source,
@@ -127,22 +132,30 @@ class NatStandby(Worker, Watcher):
     def _transfer(
         self, table: Conntrack, owner: Owner, zone: int, known: _Copy, without: Collection[str]
     ) -> _Copy:
-        """without: outer addresses that are left out. Raises Unreachable, NotFound, ApplyError."""
-        reading, put = request_connections(
+        """Fetch a router's changed connections from another host, and write them to the conntrack table.
+
+        Connections with an outside address in `without` are skipped. Raise Unreachable or NotFound if the
+        request fails, and ApplyError if the entries cannot be written.
+        """
+        reading, changes = request_connections(
             self._peers, known.source, owner.topology, owner.entity, known.reading
         )
-        put = put._replace(
-            connections=tuple(one for one in put.connections if outer_address(one) not in without),
-            ended=tuple(one for one in put.ended if outer_address(one) not in without),
+        changes = changes._replace(
+            connections=tuple(
+                connection for connection in changes.connections if outer_address(connection) not in without
+            ),
+            ended=tuple(
+                connection for connection in changes.ended if outer_address(connection) not in without
+            ),
         )
-        table.end(zone, put.ended)
-        create(table, zone, put.connections)
-        connections = updated(known.connections if reading.since else (), put)
+        table.end(zone, changes.ended)
+        create(table, zone, changes.connections)
+        connections = updated(known.connections if reading.since else (), changes)
         return _refresh(table, owner, zone, known._replace(reading=reading.reading, connections=connections))
 
 
 def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:
-    """Restart the timeouts of the copied connections that are due, and create those that are missing."""
+    """Rewrite the copied connections if a refresh is due. This resets timeouts and restores lost entries."""
     now = time.monotonic()
     if now >= copy.tcp_refresh_at:
         for reason, count in table.inject(zone, copy.connections).items():
@@ -159,26 +172,27 @@ def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:
 
 
 def outer_address(connection: Connection) -> str:
-    """The address that the peer sees."""
+    """Return the outside address of a NAT connection, which is the address that the remote peer sees."""
     return connection.original.destination if "dst" in connection.translated else connection.reply.destination
 
 
 def create(table: Conntrack, zone: int, connections: Collection[Connection]) -> None:
-    """Create those that a zone lacks, and remove entries that share an end with them.
+    """Add the missing connections to a conntrack zone, after deleting the entries that conflict with them.
 
-    Packets that came before their entry have made one, perhaps in the wrong direction.
+    A packet that arrives before its connection is copied creates an entry with the same addresses and ports,
+    possibly in the wrong direction.
     """
     lines = table.read(zone) if connections else frozenset[str]()
     wanted = missing(connections, lines)
     if wanted:
-        ends = {(one.protocol, end) for one in wanted for end in (one.original, one.reply)}
+        ends = {(entry.protocol, end) for entry in wanted for end in (entry.original, entry.reply)}
         present = select_transferable(lines).connections
         table.end(
             zone,
             [
-                one
-                for one in present
-                if not ends.isdisjoint(((one.protocol, one.original), (one.protocol, one.reply)))
+                entry
+                for entry in present
+                if not ends.isdisjoint(((entry.protocol, entry.original), (entry.protocol, entry.reply)))
             ],
         )
         table.inject(zone, wanted)

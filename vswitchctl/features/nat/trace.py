@@ -38,7 +38,7 @@ def _nat_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 
 
 def _nat_stage(context: Context, translation: Translation) -> Stage:
-    """Return the stage of an address translation."""
+    """Return the trace stage that explains an address translation."""
     cause = context.cause(translation.step)
     router = f"router {cause[0].entity.removeprefix('routers/')}" if cause else "the router"
     rule = cause[1] if cause else 0

@@ -37,7 +37,7 @@ def zones_with_nat(intent: Intent, host: str) -> set[int]:
 
 
 class NatTimeouts(Worker, Watcher):
-    """Updates the timeouts when the zones or the bridges change. Thread-safe."""
+    """A thread-safe worker that sets the UDP timeouts when the conntrack zones or the bridges change."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle) -> None:
         super().__init__("set the timeouts of NAT connections", self._update)
@@ -48,13 +48,13 @@ class NatTimeouts(Worker, Watcher):
         self._next_check = 0.0
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
-        if pass_changes.flows:  # A bridge may be new.
+        """Wake the worker after each reconcile pass."""
+        if pass_changes.flows:  # Check the timeouts at once, because the pass may have created a bridge.
             self._next_check = 0.0
         self.wake()
 
     def _update(self) -> float | None:
-        """Write the timeouts, and return the seconds until the next check. See `Worker`."""
+        """Set the UDP timeouts, and return the seconds until the next check, or None if none is needed."""
         last = self._loop.snapshot().last_pass
         if last.ovs is None or last.stale:
             return None
