@@ -1,1 +1,1 @@
-"""Address ranges, and the allocation of addresses for `ip: auto`."""
+"""Represents ranges of IP addresses, and assigns addresses to interfaces with `ip: auto`."""

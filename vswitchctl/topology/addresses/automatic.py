@@ -1,8 +1,13 @@
-"""Allocation of addresses for `ip: auto`: free ones of the network, kept once they are chosen. Pure.
+"""Assigns free IP addresses to interfaces with `ip: auto`.
 
-IPv4: the place in the range follows from the MAC, so a machine that is removed and made anew mostly has the
-same address again, and another one does not get it at once. IPv6 with a /64: the address that a guest forms
-from its MAC by SLAAC, so port security and ACLs know that.
+An interface keeps its assigned addresses when the topology changes.
+
+For IPv4, a hash of the MAC address selects the position in the address range. A VM that is deleted and
+created again therefore usually gets the same address, and a new VM is unlikely to get that address right
+away.
+
+In an IPv6 /64 subnet, the assigned address is the SLAAC address that the VM derives from its MAC address.
+Port security and ACLs therefore know the address that the VM uses.
 """
 
 from __future__ import annotations
@@ -19,22 +24,29 @@ from vswitchctl.model.topology import EndpointNode, Interface, Node, Topology, s
 from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, SubnetPool, bare
 
 Taken = Mapping[tuple[str, str], str]
-"""(network, address without its prefix length) -> the MAC address of its holder."""
+"""Maps a network name and an IP address to the MAC address that uses the IP address.
+
+The IP address has no prefix length.
+"""
 
 NONE_TAKEN: Final[Taken] = MappingProxyType({})
 
 USUAL_ADDRESSES = 4
-"""Number of addresses of each interface that do not count towards MAX_FURTHER_ADDRESSES."""
+"""Each interface may have this many addresses without counting toward MAX_FURTHER_ADDRESSES."""
 
 MAX_FURTHER_ADDRESSES = 10_000
-"""Maximum number of further addresses that one change may choose.
+"""The maximum number of addresses that `ip: auto` may assign in one change of the topology.
 
-An interface gets an address in each subnet, so a small file could otherwise request millions of addresses.
+The first USUAL_ADDRESSES addresses of each interface do not count. An interface gets an address in each
+subnet, so without this limit a small file could request millions of addresses.
 """
 
 
 class NoAddressLeft(Conflict):
-    """A range is used up, or too many addresses are requested. `end` is the affected interface."""
+    """Raised if an address range is exhausted, or if too many addresses are requested.
+
+    `end` names the affected interface as 'node:interface'.
+    """
 
     def __init__(self, message: str, remedy: str = "", end: str = "") -> None:
         super().__init__(message, remedy)
@@ -42,7 +54,7 @@ class NoAddressLeft(Conflict):
 
 
 class NetworkAddresses:
-    """The addresses in use in one network, with their holders; chooses free ones for further interfaces."""
+    """Tracks the used IP addresses of one network, and assigns free addresses to new interfaces."""
 
     def __init__(self, topology: Topology, network: str) -> None:
         self._pools = _pools(topology, [network]).get(network)
@@ -52,15 +64,16 @@ class NetworkAddresses:
                 self.hold(end, interface.ip)
 
     def hold(self, holder: object, addresses: Iterable[str]) -> None:
-        """Note addresses in use. The first holder of one counts."""
+        """Record that `holder` uses the addresses. An address that already has a holder keeps that holder."""
         for text in addresses:
             self._holders.setdefault(bare(text), holder)
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
-        """Choose an address in each subnet: ('10.1.0.57/24', ...); () where the network has none.
+        """Assign one address in each subnet to `holder`, and return the addresses.
 
-        None that the topology names is chosen. kept: former addresses, which the holder keeps where no other
-        has them. Raises Conflict where none is left.
+        The result looks like ('10.1.0.57/24', ...), and is empty if the network has no subnets. Addresses
+        that appear in the topology are not assigned. `kept` lists the previous addresses of the holder, which
+        are reused unless another holder has them. Raise Conflict if a subnet has no free address.
         """
         if self._pools is None:
             return ()
@@ -70,23 +83,30 @@ class NetworkAddresses:
                 del self._holders[address]
         for pool in kept_by_pool:
             pool.forget_used()
-        found = tuple(
+        addresses = tuple(
             pool.held(mac, kept_by_pool.get(pool, ()), self._holders) or pool.free(mac, self._holders)
             for pool in self._pools.pools
         )
-        self.hold(holder, found)
-        return found
+        self.hold(holder, addresses)
+        return addresses
 
 
 def _any_chosen(nodes: Mapping[str, Node]) -> bool:
-    """Without a call for each node: every plan and apply of a whole document passes here."""
+    """Check whether any interface of the nodes has `ip: auto`.
+
+    This check runs whenever a whole topology is planned or applied, so the code avoids a function call for
+    each node.
+    """
     by_node = [node.__dict__["interfaces"] for node in nodes.values() if "interfaces" in node.__dict__]
     chosen = {interface.chosen for interface in chain.from_iterable(map(dict.values, by_node))}
     return not chosen <= {None}
 
 
 _any_automatic: Final = Latest(_any_chosen)
-"""Whether any interface has `ip: auto`. A file is edited more often than its nodes."""
+"""A cached check for whether any interface has `ip: auto`.
+
+The cache helps because many edits of a topology file leave the nodes unchanged.
+"""
 
 
 def with_chosen_addresses(
@@ -95,102 +115,117 @@ def with_chosen_addresses(
     taken: Taken = NONE_TAKEN,
     only: str | None = None,
 ) -> Topology:
-    """Give each interface with `ip: auto` an address in each subnet where it declares none.
+    """Return the topology with addresses assigned to all interfaces that have `ip: auto`.
 
-    former: the topology as it is stored; its interfaces keep their addresses. taken: further addresses in
-    use, which their holder keeps, too, once it is declared. only: a node; all others have theirs.
-    Deterministic. Raises NoAddressLeft.
+    An interface gets one address in each subnet in which it has no static address. The result is
+    deterministic. Raise NoAddressLeft if the addresses cannot be assigned.
+
+    `former` is the stored topology, whose interfaces keep their addresses. `taken` lists additional addresses
+    that are in use. An interface keeps an address from `taken` if the MAC addresses match. If `only` names a
+    node, only the interfaces of that node get addresses.
     """
-    ends = topology.endpoints() if _any_automatic(topology.nodes) else {}
+    interfaces = topology.endpoints() if _any_automatic(topology.nodes) else {}
     automatic = {
-        end: one for end, one in ends.items() if one.chosen is not None and only in (None, split_end(end)[0])
+        end: interface
+        for end, interface in interfaces.items()
+        if interface.chosen is not None and only in (None, split_end(end)[0])
     }
     if not automatic:
         return topology
     _refuse_too_many(topology, former, automatic)
-    networks = _pools(topology, {one.network for one in automatic.values()})
-    pools = defaultdict[str, list[SubnetPool]](list, {name: one.pools for name, one in networks.items()})
+    networks = _pools(topology, {interface.network for interface in automatic.values()})
+    pools = defaultdict[str, list[SubnetPool]](
+        list, {name: network_pools.pools for name, network_pools in networks.items()}
+    )
     macs = {end: topology.endpoint_mac(end) for end in automatic}
-    declared, used = set(macs.values()), defaultdict[str, set[str]](set)
-    joined = defaultdict[tuple[str, str], list[str]](list)
+    declared_macs, used = set(macs.values()), defaultdict[str, set[str]](set)
+    taken_by_mac = defaultdict[tuple[str, str], list[str]](list)
     for (network, address), mac in taken.items():
-        if mac in declared:
-            joined[network, mac].append(address)
+        if mac in declared_macs:
+            taken_by_mac[network, mac].append(address)
         else:
             used[network].add(address)
-    for end, interface in ends.items():
+    for end, interface in interfaces.items():
         used[interface.network].update(map(bare, interface.declared_ip if end in automatic else interface.ip))
-    present = _Present(former, topology)
-    wanted = list[tuple[str, Interface, str, SubnetPool]]()
+    previous_addresses = _Present(former, topology)
+    unassigned = list[tuple[str, Interface, str, SubnetPool]]()
     chosen = {end: dict[SubnetPool, str]() for end in automatic}
     for end, interface in (item for item in automatic.items() if item[1].network in networks):
         mac, group_by_pool = macs[end], networks[interface.network].group_by_pool
-        own = group_by_pool(interface.declared_ip)
-        kept = group_by_pool((*present.of(end, interface, mac), *joined[interface.network, mac]))
+        static_by_pool = group_by_pool(interface.declared_ip)
+        previous_by_pool = group_by_pool(
+            (*previous_addresses.of(end, interface, mac), *taken_by_mac[interface.network, mac])
+        )
         for pool in pools[interface.network]:
-            if pool in own:
+            if pool in static_by_pool:
                 continue
-            held = pool.held(mac, kept.get(pool, ()), used[interface.network])
-            if held:
-                chosen[end][pool] = held
-                used[interface.network].add(bare(held))
+            reused_address = pool.held(mac, previous_by_pool.get(pool, ()), used[interface.network])
+            if reused_address:
+                chosen[end][pool] = reused_address
+                used[interface.network].add(bare(reused_address))
             else:
-                wanted.append((end, interface, mac, pool))
-    # Those that have addresses come first: a new interface takes none of theirs.
-    for end, interface, mac, pool in wanted:
+                unassigned.append((end, interface, mac, pool))
+    # New addresses are assigned last, so that a new interface cannot get the address of an existing
+    # interface.
+    for end, interface, mac, pool in unassigned:
         try:
-            chosen[end][pool] = found = pool.free(mac, used[interface.network])
+            chosen[end][pool] = free_address = pool.free(mac, used[interface.network])
         except Conflict as error:
             raise NoAddressLeft(f"{error.message} for interface '{end}'", error.remedy, end) from error
-        used[interface.network].add(bare(found))
-    order = {
-        end: [found[pool] for pool in pools[ends[end].network] if pool in found]
-        for end, found in chosen.items()
+        used[interface.network].add(bare(free_address))
+    ordered_addresses = {
+        end: [address_by_pool[pool] for pool in pools[interfaces[end].network] if pool in address_by_pool]
+        for end, address_by_pool in chosen.items()
     }
-    return _with_addresses(topology, order)
+    return _with_addresses(topology, ordered_addresses)
 
 
 def _refuse_too_many(topology: Topology, former: Topology | None, automatic: Mapping[str, Interface]) -> None:
-    """Raise NoAddressLeft if the new addresses exceed MAX_FURTHER_ADDRESSES.
+    """Raise NoAddressLeft if this change would assign more addresses than MAX_FURTHER_ADDRESSES allows.
 
-    Addresses that an earlier change chose do not count.
+    Addresses that an earlier change assigned do not count.
     """
-    further = dict[str, int]()
+    extra_counts = dict[str, int]()
     for end, interface in automatic.items():
         network = topology.networks.get(interface.network)
         if network is not None and len(network.subnets) > USUAL_ADDRESSES:
             stored = former.interface(end) if former is not None else None
-            present = max(USUAL_ADDRESSES, len(interface.ip), len(stored.ip) if stored is not None else 0)
-            further[end] = max(0, len(network.subnets) - present)
-    if sum(further.values()) > MAX_FURTHER_ADDRESSES:
+            exempt_count = max(
+                USUAL_ADDRESSES, len(interface.ip), len(stored.ip) if stored is not None else 0
+            )
+            extra_counts[end] = max(0, len(network.subnets) - exempt_count)
+    if sum(extra_counts.values()) > MAX_FURTHER_ADDRESSES:
         raise NoAddressLeft(
             (
                 f"'ip: auto' would assign too many addresses. After the first {USUAL_ADDRESSES} "
                 "addresses of an interface, each further address counts toward a shared limit of "
-                f"{MAX_FURTHER_ADDRESSES:,}. This change needs {sum(further.values()):,} such addresses"
+                f"{MAX_FURTHER_ADDRESSES:,}. This change needs {sum(extra_counts.values()):,} such addresses"
             ),
             (
                 "use networks with fewer subnets. With 'ip: auto', each interface gets one address in "
                 "every subnet of its network"
             ),
-            max(further, key=further.__getitem__),
+            max(extra_counts, key=extra_counts.__getitem__),
         )
 
 
 def changed_addresses(topology: Topology, former: Topology | None) -> dict[str, tuple[str, ...]]:
-    """The addresses of each interface with `ip: auto` that has others than in the former topology."""
+    """Return the new addresses of each `ip: auto` interface whose addresses differ from `former`."""
     if not _any_automatic(topology.nodes) or (former is not None and former.nodes is topology.nodes):
         return {}
-    known = former.endpoints() if former is not None else {}
+    former_interfaces = former.endpoints() if former is not None else {}
     return {
         end: interface.ip
         for end, interface in topology.endpoints().items()
-        if interface.chosen and (end not in known or known[end].ip != interface.ip)
+        if interface.chosen and (end not in former_interfaces or former_interfaces[end].ip != interface.ip)
     }
 
 
 class _Present:
-    """The addresses that interfaces have in the stored topology, by their names, else by their MACs."""
+    """Looks up the IP addresses that an interface has in the stored topology.
+
+    The lookup uses the interface's name first, and falls back to the MAC address.
+    """
 
     def __init__(self, former: Topology | None, now: Topology) -> None:
         self._former = former
@@ -198,41 +233,53 @@ class _Present:
         self._by_mac: Mapping[tuple[str, str], tuple[str, ...]] | None = None
 
     def of(self, end: str, interface: Interface, mac: str) -> tuple[str, ...]:
-        """Those that a document brings with it come first: a roll-back, or an export of another database."""
-        brought = interface.chosen or ()
+        """Return the previous addresses of the interface, in order of preference.
+
+        After a rollback or an export from another database, the new topology already contains assigned
+        addresses. Such addresses are preferred to the addresses in the stored topology.
+        """
+        supplied_addresses = interface.chosen or ()
         if self._former is None:
-            return brought
-        there = self._former.interface(end)
-        if there is not None and there.network == interface.network:
-            return (*brought, *there.ip)
+            return supplied_addresses
+        stored_interface = self._former.interface(end)
+        if stored_interface is not None and stored_interface.network == interface.network:
+            return (*supplied_addresses, *stored_interface.ip)
         if self._by_mac is None:
             renamed = (
-                (name, one)
-                for name, one in self._former.endpoints().items()
+                (name, former_interface)
+                for name, former_interface in self._former.endpoints().items()
                 if split_end(name)[0] not in self._now.nodes
             )
-            self._by_mac = {(one.network, self._former.endpoint_mac(name)): one.ip for name, one in renamed}
-        return (*brought, *self._by_mac.get((interface.network, mac), ()))
+            self._by_mac = {
+                (former_interface.network, self._former.endpoint_mac(name)): former_interface.ip
+                for name, former_interface in renamed
+            }
+        return (*supplied_addresses, *self._by_mac.get((interface.network, mac), ()))
 
 
 def _pools(topology: Topology, networks: Iterable[str]) -> dict[str, NetworkPools]:
-    """Return the pools of each of these networks that the topology declares."""
+    """Return the address pools of the given networks, skipping networks that the topology lacks."""
     named = NamedAddresses(topology)
     return {name: NetworkPools(topology, name, named) for name in networks if name in topology.networks}
 
 
 def _with_addresses(topology: Topology, chosen: Mapping[str, Sequence[str]]) -> Topology:
-    """The topology with these addresses; interfaces that have them already are the same objects."""
+    """Return the topology with the `chosen` addresses set on its interfaces.
+
+    Unchanged interfaces are not copied.
+    """
     interfaces = defaultdict[str, dict[str, Interface]](dict)
     for end, addresses in chosen.items():
         node, name = split_end(end)
         interface = topology.interface(end)
-        own = (*interface.declared_ip, *addresses) if interface is not None else ()
-        if interface is not None and (interface.ip, interface.chosen) != (own, tuple(addresses)):
-            interfaces[node][name] = interface.model_copy(update={"ip": own, "chosen": tuple(addresses)})
+        all_addresses = (*interface.declared_ip, *addresses) if interface is not None else ()
+        if interface is not None and (interface.ip, interface.chosen) != (all_addresses, tuple(addresses)):
+            interfaces[node][name] = interface.model_copy(
+                update={"ip": all_addresses, "chosen": tuple(addresses)}
+            )
     nodes = dict(topology.nodes)
     for node_name, changed in interfaces.items():
-        holder = nodes[node_name]
-        if isinstance(holder, EndpointNode):
-            nodes[node_name] = holder.model_copy(update={"interfaces": {**holder.interfaces, **changed}})
+        endpoint = nodes[node_name]
+        if isinstance(endpoint, EndpointNode):
+            nodes[node_name] = endpoint.model_copy(update={"interfaces": {**endpoint.interfaces, **changed}})
     return topology.model_copy(update={"nodes": nodes}) if interfaces else topology

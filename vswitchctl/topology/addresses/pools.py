@@ -1,4 +1,7 @@
-"""The free addresses of a subnet: its range, without what the topology names or reserves. Pure."""
+"""Computes the pool of addresses that `ip: auto` can assign in each subnet.
+
+A pool is the subnet's address range, minus the addresses that the topology reserves or refers to.
+"""
 
 from __future__ import annotations
 
@@ -18,22 +21,25 @@ from vswitchctl.topology.queries.nat import outer_ranges
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork
 
 SLAAC_LENGTH = 64
-"""RFC 4291 section 2.5.1: interface identifiers have 64 bits, so hosts form addresses in a /64 alone."""
+"""SLAAC works only in a /64, because interface identifiers have 64 bits (RFC 4291 section 2.5.1)."""
 
 NO_ADDRESS_LEFT = "no address is left"
-"""The error of a full pool begins with these words. Hosts store that error as the reason of a refused NIC."""
+"""The error message for an exhausted address pool begins with these words.
+
+A host stores the message as the reason why the host refused a NIC.
+"""
 
 
 def bare(text: str) -> str:
-    """An address without its prefix length."""
+    """Return the address without its prefix length."""
     return text.partition("/")[0]
 
 
 class NamedAddresses:
-    """The addresses that a topology names outside its interfaces, which `ip: auto` must not choose.
+    """Collects the addresses that `ip: auto` must avoid because the topology refers to them.
 
-    These are next hops, outer addresses, time servers and the peers of ACL rules. A new endpoint with the
-    address of a peer would get the access that the rule gives to the peer.
+    Examples are next hops, outside NAT addresses, NTP servers and addresses in ACL rules. If a new endpoint
+    got an address from an ACL rule, the endpoint would also get the access that the rule grants.
     """
 
     def __init__(self, topology: Topology) -> None:
@@ -53,11 +59,15 @@ class NamedAddresses:
             for group in network.portgroups.values():
                 self._spans[name] += (Span.of(pair.ip) for pair in group.allowed if pair.ip)
             if network.dhcp is not None:
-                servers = (network.dhcp.gateway, *network.dhcp.ntp, *(one.via for one in network.dhcp.routes))
+                servers = (
+                    network.dhcp.gateway,
+                    *network.dhcp.ntp,
+                    *(route.via for route in network.dhcp.routes),
+                )
                 self._spans[name] += (Span.of(address) for address in servers if address is not None)
 
     def in_network(self, name: str, subnets: Iterable[Span]) -> Iterator[Span]:
-        """Yield the addresses that are named for one network only."""
+        """Yield the addresses that `ip: auto` must avoid only in the network `name`."""
         yield from self._spans.get(name, ())
         for subnet in subnets if name in self._next_hops else ():
             numbers = self._next_hops[name][subnet.version]
@@ -66,7 +76,7 @@ class NamedAddresses:
 
 
 def _named_in_all_networks(topology: Topology) -> Iterator[Span]:
-    """Yield the single addresses that no network may choose."""
+    """Yield the individual addresses that `ip: auto` must avoid in every network."""
     for node in topology.nodes.values():
         if isinstance(node, Namespace):
             yield from (Span.of(route.via) for route in node.routes)
@@ -81,29 +91,33 @@ def _named_in_all_networks(topology: Topology) -> Iterator[Span]:
 
 
 def _sort_by_version(addresses: Iterable[Span]) -> Mapping[int, Sequence[int]]:
-    """Return the numbers of single addresses for each IP version, sorted and without duplicates."""
+    """Return the addresses as integers, grouped by IP version, sorted and without duplicates."""
     distinct = sorted(set(addresses))
     return {version: [span.first for span in distinct if span.version == version] for version in (4, 6)}
 
 
 class NetworkPools:
-    """The pools of one network, one for each subnet, in the order of the file."""
+    """Holds one address pool for each subnet of a network, in the order of the topology file."""
 
     def __init__(self, topology: Topology, name: str, named: NamedAddresses) -> None:
         network = topology.networks[name]
         self._index = SubnetIndex(_outermost(index_subnets(network.subnets)))
         subnets = [_subnet_span(subnet) for subnet in self._index.subnets]
-        servers = (str(one.address) for one in service_addresses(topology, name))
+        servers = (str(service.address) for service in service_addresses(topology, name))
         edges = chain.from_iterable(map(_edges, self._index.subnets))
         blocked = SpanSet((*map(Span.of, (*network.reserved, *network.gateway, *servers)), *edges))
         ranges = self._group_by_subnet(map(Span.of, network.range))
         holes = self._group_by_subnet(named.in_network(name, subnets))
         self.pools: list[SubnetPool] = []
-        for position, whole in enumerate(subnets):
-            # An entry that names the whole subnet, as `allowed` may, does not exclude the subnet's addresses.
-            excluded = [*blocked.overlapping(whole), *(span for span in holes[position] if span != whole)]
-            skipped = named.everywhere[whole.version] if whole.first < whole.last else ()
-            free = AddressSequence(without(ranges[position] or [whole], excluded), skipped)
+        for position, subnet_span in enumerate(subnets):
+            # An interface's `allowed` list may contain the whole subnet. Such an entry does not remove any
+            # address from the pool.
+            excluded = [
+                *blocked.overlapping(subnet_span),
+                *(span for span in holes[position] if span != subnet_span),
+            ]
+            skipped = named.everywhere[subnet_span.version] if subnet_span.first < subnet_span.last else ()
+            free = AddressSequence(without(ranges[position] or [subnet_span], excluded), skipped)
             subnet = self._index.subnets[position]
             self.pools.append(SubnetPool(name, subnet, free, blocked, has_range=bool(ranges[position])))
 
@@ -124,7 +138,7 @@ class NetworkPools:
 
 
 def _outermost(index: SubnetIndex) -> Iterator[AnyNetwork]:
-    """Yield the subnets that are not inside another subnet. Validation reports those that are."""
+    """Yield the subnets that are not inside another subnet. Validation reports nested subnets separately."""
     for position, subnet in enumerate(index.subnets):
         if list(index.positions(*_subnet_span(subnet))) == [position]:
             yield subnet
@@ -140,7 +154,10 @@ class SubnetPool:
     def __init__(
         self, network: str, subnet: AnyNetwork, free: AddressSequence, blocked: SpanSet, *, has_range: bool
     ) -> None:
-        """Create the pool. An interface may not keep an address in `blocked`, even if it already has it."""
+        """Create the pool.
+
+        `blocked` lists addresses that an interface must give up even if they were assigned earlier.
+        """
         self._name, self._subnet, self._has_range = network, subnet, has_range
         self._free, self._blocked = free, blocked
         self._next_try: dict[int, int] = {}
@@ -158,13 +175,14 @@ class SubnetPool:
         return self._free.without(used).size
 
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
-        """Return the first address that the interface already has and can keep, or ''.
+        """Return an existing address that the interface can keep, or '' if there is no such address.
 
-        `kept` contains the former addresses of the interface in this subnet.
+        If the subnet uses SLAAC, the SLAAC address of `mac` is tried first. `kept` lists the previous
+        addresses of the interface in this subnet.
         """
         network = int(self._subnet.network_address)
-        formed = [self._text(network | slaac_identifier(mac))] if self._forms else []
-        for text in (*formed, *kept):
+        slaac_addresses = [self._text(network | slaac_identifier(mac))] if self._forms else []
+        for text in (*slaac_addresses, *kept):
             if bare(text) not in used:
                 span = Span.of(bare(text))
                 if not self._blocked.overlapping(span):
@@ -172,10 +190,10 @@ class SubnetPool:
         return ""
 
     def free(self, mac: str, used: Collection[str]) -> str:
-        """Return the first free address, starting at an offset derived from the MAC address. Raises Conflict.
+        """Return the first free address, starting at an offset derived from the MAC address.
 
-        The pool remembers which addresses it found in `used`, and skips them in later calls. Call
-        `forget_used` after you remove an address from `used`.
+        Raise Conflict if the pool is exhausted. The pool remembers which addresses it found in `used`, and
+        skips them in later calls. Call `forget_used` after you remove an address from `used`.
         """
         size = self._free.size
         digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
@@ -200,12 +218,12 @@ class SubnetPool:
         )
 
     def forget_used(self) -> None:
-        """Make `free` look at every address again."""
+        """Clear the cache of used addresses, so that the `free` method checks every address again."""
         self._next_try.clear()
 
     @property
     def _forms(self) -> bool:
-        """Whether guests form the address that is wanted themselves."""
+        """Check whether this pool assigns SLAAC addresses, which VMs derive from their MAC addresses."""
         return self._subnet.version == 6 and self._subnet.prefixlen == SLAAC_LENGTH and not self._has_range
 
     def _text(self, number: int) -> str:
@@ -214,13 +232,16 @@ class SubnetPool:
 
 
 def slaac_identifier(mac: str) -> int:
-    """The lower 64 bits of an address that a host forms from its MAC (RFC 4291 appendix A, EUI-64)."""
+    """Return the lower 64 bits of the SLAAC address for a MAC address (EUI-64, RFC 4291 appendix A)."""
     number = int(mac.replace(":", ""), 16)
     return (number >> 24 << 40 | 0xFFFE << 24 | number & 0xFFFFFF) ^ 1 << 57
 
 
 def _edges(subnet: AnyNetwork) -> Iterator[Span]:
-    """The subnet's own address and IPv4's broadcast address; a /31 has neither (RFC 3021, RFC 6164)."""
+    """Yield the subnet's network address and, for IPv4, its broadcast address.
+
+    Yield nothing for a subnet of one or two addresses, such as a /31 or a /127 (RFC 3021, RFC 6164).
+    """
     if subnet.prefixlen < subnet.max_prefixlen - 1:
         yield Span.of(str(subnet.network_address))
         if subnet.version == 4:

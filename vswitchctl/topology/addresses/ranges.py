@@ -1,4 +1,4 @@
-"""Represents ranges of IP addresses as numbers, and searches many such ranges. The module is pure."""
+"""Represents ranges of IP addresses as integers, and searches large sets of such ranges."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from vswitchctl.model.document.address_ranges import bounds
 
 
 class Span(NamedTuple):
-    """Consecutive addresses of an IP version, as numbers."""
+    """A range of IPv4 or IPv6 addresses, with the first and the last address stored as integers."""
 
     version: int
     first: int
@@ -21,7 +21,7 @@ class Span(NamedTuple):
 
     @staticmethod
     def of(text: str) -> Span:
-        """Return the span of a range, an address or a subnet in the model's notation."""
+        """Parse an address range, a single address or a subnet into a Span."""
         return _span(text)
 
     def covers(self, other: Span) -> bool:
@@ -38,7 +38,7 @@ def _span(text: str) -> Span:
 
 
 class SpanSet:
-    """The union of any number of spans."""
+    """A set of IP addresses, stored as sorted ranges that do not overlap."""
 
     def __init__(self, spans: Iterable[Span]) -> None:
         self.spans: list[Span] = []
@@ -50,14 +50,18 @@ class SpanSet:
                 self.spans.append(span)
 
     def overlapping(self, span: Span) -> list[Span]:
-        """Return the parts of the union that share an address with the span, in ascending order."""
-        start = bisect_left(self.spans, (span.version, span.first), key=lambda one: (one.version, one.last))
-        stop = bisect_right(self.spans, (span.version, span.last), key=lambda one: (one.version, one.first))
+        """Return the ranges of this set that overlap `span`, in ascending order."""
+        start = bisect_left(
+            self.spans, (span.version, span.first), key=lambda member: (member.version, member.last)
+        )
+        stop = bisect_right(
+            self.spans, (span.version, span.last), key=lambda member: (member.version, member.first)
+        )
         return self.spans[start:stop]
 
 
 def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
-    """Return the addresses that are in a span and not in a hole, sorted and without duplicates."""
+    """Subtract the address ranges `holes` from `spans`, and return the remaining ranges in order."""
     remaining, all_holes = list[Span](), SpanSet(holes)
     for span in SpanSet(spans).spans:
         first = span.first
@@ -71,10 +75,10 @@ def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
 
 
 class AddressSequence:
-    """A sequence of the addresses in sorted, disjoint spans. The first address has the index 0.
+    """Gives access by index to the addresses in a sorted list of disjoint ranges.
 
-    The addresses in the sorted list `skipped` are left out. That list is only searched and never copied, so
-    all networks can share one long list.
+    The first address has the index 0. The addresses in the sorted list `skipped` are left out. That list is
+    only searched and never copied, so all networks can share one long list.
     """
 
     def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:
