@@ -1,1 +1,1 @@
-"""Drawings of a topology: graphviz and terminal."""
+"""Draws a topology with Graphviz or as text in a terminal."""

@@ -1,4 +1,4 @@
-"""Draws a topology with graphviz: DOT text, and SVG or PNG where it is installed."""
+"""Draws a topology as DOT text, and as an SVG or PNG image if Graphviz is installed."""
 
 from __future__ import annotations
 
@@ -44,15 +44,20 @@ _NOTES: Final = (
 _ACCESS_INCHES: Final = "1.5"
 _TRUNK_INCHES: Final = "2.1"
 _LARGE: Final = 120
-"""Maximum number of nodes for neato, which is slow beyond (275 nodes: 9 s; sfdp draws 1,100 in 0.6 s)."""
+"""The maximum number of nodes for the neato layout engine.
+
+Larger graphs use sfdp, because neato needs 9 s for 275 nodes, while sfdp draws 1,100 nodes in 0.6 s.
+"""
 _SECONDS: Final = 60
-"""Timeout of graphviz."""
+"""The time in seconds that Graphviz may take to render an image."""
 
 
 def to_dot(topology: Topology, status: Status | None = None) -> str:
-    """DOT text. Bridges are boxes, Linux bridges dashed, namespaces rounded, uplinks houses.
+    """Return a drawing of the topology in Graphviz's DOT language.
 
-    A colour is a tenant. Links in a loop are thick. status: entity -> status, marked at the entity.
+    Bridges are boxes, Linux bridges are dashed boxes, namespaces are rounded boxes, and uplinks have the
+    shape of a house. Each tenant has its own colour. Links that are part of a loop are thick. `status` gives
+    the status to show next to each node, interface and link.
     """
     drawing = Drawing(topology, status or {})
     large = len(topology.nodes) > _LARGE
@@ -71,19 +76,19 @@ def to_dot(topology: Topology, status: Status | None = None) -> str:
 
 
 def to_svg(topology: Topology, status: Status | None = None) -> str:
-    """Raises UserError where graphviz is missing or fails."""
+    """Render the topology as an SVG image. Raise UserError if Graphviz is missing or fails."""
     return _graphviz(to_dot(topology, status), "svg").decode()
 
 
 def to_png(topology: Topology, status: Status | None = None) -> bytes:
-    """Raises UserError where graphviz is missing or fails."""
+    """Render the topology as a PNG image. Raise UserError if Graphviz is missing or fails."""
     return _graphviz(to_dot(topology, status), "png")
 
 
 def _graphviz(dot: str, kind: Literal["svg", "png"]) -> bytes:
     dpi = ["-Gdpi=144"] if kind == "png" else []
     try:
-        ran = subprocess.run(
+        process = subprocess.run(
             ["dot", f"-T{kind}", *dpi],  # noqa: S607 - a program of the distribution, found as the user's PATH says
             input=dot.encode(),
             capture_output=True,
@@ -98,12 +103,12 @@ def _graphviz(dot: str, kind: Literal["svg", "png"]) -> bytes:
         raise UserError(
             f"cannot draw the picture, because Graphviz did not finish within {_SECONDS} seconds", remedy
         ) from error
-    if ran.returncode:
+    if process.returncode:
         raise UserError(
-            f"graphviz failed: {ran.stderr.decode(errors='replace').strip()}",
+            f"graphviz failed: {process.stderr.decode(errors='replace').strip()}",
             "use the DOT output format instead",
         )
-    return ran.stdout
+    return process.stdout
 
 
 def _quoted(text: str) -> str:
@@ -112,13 +117,13 @@ def _quoted(text: str) -> str:
 
 
 def _tint(colour: str, share: float = 0.12) -> str:
-    """The colour mixed into white."""
-    parts = (int(colour[at : at + 2], 16) for at in (1, 3, 5))
-    return "#" + "".join(f"{round(255 + (part - 255) * share):02X}" for part in parts)
+    """Return a paler colour by mixing `colour` with white. `share` is the fraction of `colour`."""
+    channels = (int(colour[offset : offset + 2], 16) for offset in (1, 3, 5))
+    return "#" + "".join(f"{round(255 + (channel - 255) * share):02X}" for channel in channels)
 
 
 def _attributes(**values: str) -> str:
-    """Values that start with '<' are HTML-like labels."""
+    """Format a DOT attribute list. A value that starts with '<' is an HTML-like label and is not quoted."""
     return ", ".join(
         f"{key}={value if value.startswith('<') else _quoted(value)}" for key, value in values.items()
     )
@@ -170,15 +175,18 @@ def _label(drawing: Drawing, name: str, node: Node) -> str:
         elif isinstance(node, Tun):
             lines.append(_small(" ".join(("TUN", node.device, *node.ip))))
         for interface_name, interface in node.interfaces.items():
-            first, *others = interface.ip or ("no address",)
+            first_address, *other_addresses = interface.ip or ("no address",)
             mark = _mark(drawing.of(f"interfaces/{name}:{interface_name}"))
-            lines.append(_small(f"{interface_name}  {first}") + mark)
-            lines += [_small(other) for other in others]
+            lines.append(_small(f"{interface_name}  {first_address}") + mark)
+            lines += [_small(address) for address in other_addresses]
     return "<BR/>".join(lines)
 
 
 def _small(text: str) -> str:
-    """'' stays '': graphviz refuses an element without content."""
+    """Wrap the text in a FONT element with a small font size.
+
+    Return '' for an empty text, because Graphviz rejects empty elements.
+    """
     return text and f'<FONT POINT-SIZE="9" COLOR="{_INK}">{escape(text)}</FONT>'
 
 
@@ -191,7 +199,10 @@ def _mark(status: str) -> str:
 
 
 def _links(drawing: Drawing) -> Iterator[str]:
-    """Switches before the endpoints on them, so that endpoints are drawn below."""
+    """Yield a DOT edge statement for each link.
+
+    The statement names the switch before the endpoint, so that the endpoint is drawn below the switch.
+    """
     switches, loops = drawing.switches(), drawing.loop_links()
     for link in drawing.topology.links:
         a, b = (split_end(end)[0] for end in link.ends)
@@ -219,18 +230,22 @@ def _trunk(drawing: Drawing, link: Link, in_loop: bool) -> str:
 
 
 def _access(drawing: Drawing, link: Link, node_name: str) -> str:
-    """An endpoint's link has its tenant's colour, and its interface's name where there are several."""
+    """Return the DOT attributes of the link between an endpoint and its switch.
+
+    The link has the colour of the endpoint's tenant. If the endpoint has several interfaces, the label shows
+    the interface name.
+    """
     node = drawing.topology.nodes[node_name]
     status = drawing.of(f"links/{link_name(link)}")
     interface = next((split_end(end)[1] for end in link.ends if split_end(end)[0] == node_name), "")
-    several = isinstance(node, EndpointNode) and len(node.interfaces) > 1
-    text = _small(interface) if several else ""
+    has_several_interfaces = isinstance(node, EndpointNode) and len(node.interfaces) > 1
+    text = _small(interface) if has_several_interfaces else ""
     label = f"<{_on_white(text + _mark(status))}>" if text or status else ""
     return _attributes(color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES, label=label)
 
 
 def _on_white(text: str) -> str:
-    """A label that stays readable where it lies on its line."""
+    """Give a label a white background, so that the label stays readable on top of a line."""
     return (
         f'<TABLE BORDER="0" CELLPADDING="1" CELLSPACING="0" BGCOLOR="white"><TR><TD>{text}</TD></TR></TABLE>'
     )

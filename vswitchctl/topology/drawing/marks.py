@@ -1,4 +1,4 @@
-"""Shared by all drawings of a topology: colours of tenants, links in loops, status marks."""
+"""Provides the tenant colours, status symbols and loop detection that all topology drawings use."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ from vswitchctl.model.topology import (
 )
 
 PALETTE: Final = ("#0072B2", "#D55E00", "#009E73", "#AA4499", "#B8860B", "#56B4E9", "#882255", "#6A7B00")
-"""Distinct for colour-blind readers too: after Okabe and Ito, https://jfly.uni-koeln.de/color/."""
+"""The colours of the tenants, chosen so that colour-blind readers can distinguish them.
+
+The palette is based on Okabe and Ito (https://jfly.uni-koeln.de/color/).
+"""
 
 NAMED_COLOURS: Final[Mapping[str, str]] = {
     "red": "#C0392B",
@@ -40,7 +43,7 @@ NAMED_COLOURS: Final[Mapping[str, str]] = {
 }
 
 NEUTRAL: Final = "#455A64"
-"""Colour of what belongs to no single tenant: bridges, and uplinks with a trunk."""
+"""The colour of nodes that do not belong to a single tenant, such as bridges and trunk uplinks."""
 
 STATUS_COLOURS: Final[Mapping[str, str]] = {
     "in-sync": "#2E7D32",
@@ -59,11 +62,14 @@ STATUS_MARKS: Final[Mapping[str, str]] = {
 }
 
 Status = Mapping[str, str]
-"""Entity ('nodes/br-a', 'interfaces/web1:eth0', 'links/br-a--br-b') -> status ('in-sync', 'failed', ...)."""
+"""Maps each part of a topology to its status, such as 'in-sync' or 'failed'.
+
+The keys look like 'nodes/br-a', 'interfaces/web1:eth0' or 'links/br-a--br-b'.
+"""
 
 
 class Attached(NamedTuple):
-    """An endpoint or uplink on a switch. interface: '' for an uplink."""
+    """An endpoint or uplink that is linked to a switch. `interface` is empty for an uplink."""
 
     link: Link
     node: str
@@ -72,14 +78,21 @@ class Attached(NamedTuple):
 
 @dataclass(frozen=True)
 class Drawing:
-    """A topology arranged for drawing. status: per entity, where known."""
+    """Provides the colours, switches and links that are needed to draw a topology.
+
+    `status` holds the known statuses of the topology's nodes, interfaces and other parts.
+    """
 
     topology: Topology
     status: Status
 
     @cached_property
     def _tenants(self) -> Mapping[str, str]:
-        """Colour of each tenant. One named after a colour gets that colour: a blue 'red' would mislead."""
+        """Return the colour of each tenant.
+
+        A tenant that is named after a colour gets that colour, because drawing the tenant 'red' in blue would
+        be confusing.
+        """
         taken = {NAMED_COLOURS[name] for name in self.topology.tenants if name in NAMED_COLOURS}
         free = cycle([colour for colour in PALETTE if colour not in taken] or PALETTE)
         return {name: NAMED_COLOURS.get(name) or next(free) for name in self.topology.tenants}
@@ -88,8 +101,8 @@ class Drawing:
         return self._tenants.get(tenant, NEUTRAL)
 
     def network_colour(self, network: str | None) -> str:
-        found = self.topology.networks.get(network or "")
-        return self.tenant_colour(found.tenant) if found else NEUTRAL
+        definition = self.topology.networks.get(network or "")
+        return self.tenant_colour(definition.tenant) if definition else NEUTRAL
 
     def node_colour(self, node: Node) -> str:
         if isinstance(node, EndpointNode):
@@ -103,34 +116,36 @@ class Drawing:
         return {name: node for name, node in self.topology.nodes.items() if isinstance(node, kinds)}
 
     def trunks(self) -> tuple[Link, ...]:
-        """Links between two switches."""
+        """Return the links that connect two switches."""
         switches = self.switches()
         return tuple(link for link in self.topology.links if all(end in switches for end in link.ends))
 
     def attached(self, switch: str) -> tuple[Attached, ...]:
-        """Endpoints and uplinks on a switch, in the document's order of nodes."""
-        switches, found = self.switches(), []
+        """Return the endpoints and uplinks that are linked to a switch, in the order of the topology file."""
+        switches, attachments = self.switches(), []
         for link in self.topology.links:
-            for end, other in link.ways:
-                if other == switch and end not in switches:
-                    found.append(Attached(link, *split_end(end)))
+            for end, peer in link.ways:
+                if peer == switch and end not in switches:
+                    attachments.append(Attached(link, *split_end(end)))
         order = {name: number for number, name in enumerate(self.topology.nodes)}
-        return tuple(sorted(found, key=lambda a: (order.get(a.node, 0), a.interface)))
+        return tuple(
+            sorted(attachments, key=lambda attachment: (order.get(attachment.node, 0), attachment.interface))
+        )
 
     def loop_links(self) -> frozenset[str]:
-        """Names of links between switches that are part of a loop, so that another path exists."""
+        """Return the names of the switch-to-switch links that are part of a loop."""
         graph = nx.Graph()
         graph.add_nodes_from(self.switches())
         graph.add_edges_from(link.ends for link in self.trunks())
-        only_ways = {frozenset(edge) for edge in nx.bridges(graph)}
-        return frozenset(link_name(link) for link in self.trunks() if frozenset(link.ends) not in only_ways)
+        cut_edges = {frozenset(edge) for edge in nx.bridges(graph)}
+        return frozenset(link_name(link) for link in self.trunks() if frozenset(link.ends) not in cut_edges)
 
     def of(self, entity: str) -> str:
-        """The status of an entity, '' where not known."""
+        """Return the status of an entity such as 'nodes/br-a', or '' if the status is unknown."""
         return self.status.get(entity, "")
 
 
 def link_words(link: Link) -> str:
-    """Kind and cost of a link, as far as they were chosen: 'veth, cost 10'."""
+    """Return a label such as 'veth, cost 10' with the link's kind and cost, omitting default values."""
     words = [link.kind] if link.kind != "auto" else []
     return ", ".join([*words, *([f"cost {link.cost}"] if link.cost != 1 else [])])

@@ -1,4 +1,7 @@
-"""Draws a topology on a terminal: a box per switch with its endpoints, and the links between switches."""
+"""Draws a topology as text in a terminal.
+
+Each switch is a box that lists its endpoints. A table shows the links between the switches.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,17 @@ from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Overlay
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, STATUS_MARKS, Attached, Drawing, Status
 
 WORST_FIRST = ("failed", "bypasses", "stale", "pending", "applying", "in-sync")
-"""An endpoint shows the worst status of its node, its interface and its link."""
+"""The statuses, ordered from worst to best.
+
+For each endpoint, the drawing shows the worst status among the node, the interface and the link.
+"""
 
 
 def to_rich(topology: Topology, status: Status | None = None) -> Group:
-    """Something for `rich.print`. A colour is a tenant. status: entity -> status, marked at the entity."""
+    """Return a drawing of the topology that `rich.print` can display.
+
+    Each tenant has its own colour. `status` gives the status to show next to each part of the topology.
+    """
     drawing = Drawing(topology, status or {})
     parts: list[RenderableType] = [_title(drawing)]
     switches = drawing.switches().items()
@@ -29,9 +38,9 @@ def to_rich(topology: Topology, status: Status | None = None) -> Group:
     if drawing.trunks():
         parts.append(_trunks(drawing))
     parts += _routers(drawing)
-    loose = list(_loose(drawing))
-    if loose:
-        parts.append(Text.assemble(("not linked: ", "yellow"), ", ".join(loose)))
+    unlinked = list(_loose(drawing))
+    if unlinked:
+        parts.append(Text.assemble(("not linked: ", "yellow"), ", ".join(unlinked)))
     parts.append(_tenants(drawing))
     return Group(*parts)
 
@@ -53,7 +62,7 @@ def _mark(status: str) -> Text:
 
 
 def _switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Panel:
-    """A box of a switch's endpoints, grouped by network."""
+    """Return a panel that lists the endpoints of a switch, grouped by network."""
     grid = Table.grid(padding=(0, 1))
     groups: dict[str, list[Attached]] = {}
     for attached in drawing.attached(name):
@@ -80,7 +89,7 @@ def _kind(node: Bridge | LinuxBridge) -> Text:
 
 
 def _network_of(drawing: Drawing, attached: Attached) -> str:
-    """'' for an uplink that carries several."""
+    """Return the network of an interface or uplink, or '' for an uplink that carries several networks."""
     node = drawing.topology.nodes.get(attached.node)
     if isinstance(node, EndpointNode) and attached.interface in node.interfaces:
         return node.interfaces[attached.interface].network
@@ -135,11 +144,11 @@ def _routers(drawing: Drawing) -> Iterator[Text]:
 
 
 def _loose(drawing: Drawing) -> Iterator[str]:
-    named = {end for link in drawing.topology.links for end in link.ends}
+    linked_ends = {end for link in drawing.topology.links for end in link.ends}
     for name, node in drawing.topology.nodes.items():
         if isinstance(node, EndpointNode):
-            yield from (f"{name}:{i}" for i in node.interfaces if f"{name}:{i}" not in named)
-        elif isinstance(node, Uplink) and name not in named:
+            yield from (f"{name}:{i}" for i in node.interfaces if f"{name}:{i}" not in linked_ends)
+        elif isinstance(node, Uplink) and name not in linked_ends:
             yield name
 
 
