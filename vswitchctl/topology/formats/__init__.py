@@ -1,1 +1,1 @@
-"""Readers and writers of each file format, and the import of other programs' graphs."""
+"""Reads and writes the topology file formats, and imports graphs from other programs."""

@@ -1,4 +1,4 @@
-"""A graph with attributes, as it is read from networkx, GraphML or node-link JSON."""
+"""Defines the graph structure that the readers for networkx, GraphML and node-link JSON produce."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from vswitchctl.topology.loading.marked_data import (
 
 
 class Written(str):
-    """A text with the same line breaks as in the file. line: the one where it begins."""
+    """A string that remembers its position in a file.
+
+    `line` is the line on which the string begins. The string has the same line breaks as the file.
+    """
 
     __slots__ = ("line",)
 
@@ -25,7 +28,10 @@ class Written(str):
 
 
 class Edge(NamedTuple):
-    """ports: of GraphML, '' where the edge names none."""
+    """An edge between two vertices.
+
+    `ports` holds the GraphML port names at the source and the target. A missing port name is ''.
+    """
 
     source: str
     target: str
@@ -34,7 +40,7 @@ class Edge(NamedTuple):
 
 
 class Hyperedge(NamedTuple):
-    """ends: the id of each vertex, with the port there."""
+    """An edge that joins any number of vertices. `ends` holds the ID and the port of each vertex."""
 
     ends: tuple[tuple[str, str], ...]
     attributes: MarkedDict
@@ -42,9 +48,10 @@ class Hyperedge(NamedTuple):
 
 @dataclass(slots=True)
 class AttributedGraph:
-    """A graph as read: its own attributes, those of each vertex by id, and those of each edge.
+    """A parsed graph, with the attributes of the graph itself, of each vertex and of each edge.
 
-    boxes: vertices that a drawing puts around others, without attributes of a topology.
+    `vertices` is indexed by vertex ID. `boxes` holds the group boxes, which only surround other vertices in a
+    drawing and are not nodes of the topology.
     """
 
     attributes: MarkedDict

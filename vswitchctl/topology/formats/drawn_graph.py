@@ -1,4 +1,8 @@
-"""Graphs of drawing programs: their defaults, labels and weights, and findings on what is not read."""
+"""Handles graphs that were created in drawing programs.
+
+This module applies default attributes, and reports content that vswitchctl ignores, such as labels and
+weights.
+"""
 
 from __future__ import annotations
 
@@ -15,16 +19,20 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Plac
 from vswitchctl.topology.nearest import nearest
 
 _SLIP: Final = 0.75
-"""Minimum similarity of a misspelt kind: 'brigde' has it, 'router' has not."""
+"""The minimum similarity at which an unknown node kind counts as a typo of a valid kind.
+
+For example, 'brigde' counts as a typo, but 'router' does not.
+"""
 
 COUNTED_ID: Final = re.compile(r"n?\d+(::n\d+)*")
-"""An id that a program assigned itself: n0 and n0::n1 of yEd, 0 of networkx and others."""
+"""Matches automatically generated node IDs, such as 'n0' and 'n0::n1' from yEd or '0' from networkx."""
 
 
 def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
-    """Apply the defaults of a GraphML file, which networkx keeps in the graph (readwrite/graphml.py).
+    """Copy the default attributes of a GraphML file to the nodes and edges that lack them.
 
-    Return False, and add an error to the source, if the defaults expand beyond a limit.
+    networkx stores the defaults as attributes of the graph (see its readwrite/graphml.py). If the copies
+    would exceed a size limit, add an error to `source` and return False.
     """
     receivers = {
         "node_default": list(graph.vertices.values()),
@@ -45,7 +53,7 @@ def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
 
 
 def is_foreign(graph: AttributedGraph, source: Source) -> bool:
-    """Whether a graph of another program describes no topology; one finding reports it."""
+    """Return True, and add one error to `source`, if the graph is not a vswitchctl topology."""
     if graph.hyperedges:
         line, what = graph.hyperedges[0].attributes.place.line, "<hyperedge> elements are not supported"
         source.error(
@@ -56,7 +64,7 @@ def is_foreign(graph: AttributedGraph, source: Source) -> bool:
         )
         return True
     kinds = {str(attributes.get("kind", "")) for attributes in graph.vertices.values()}
-    # A misspelt kind is reported by the model.
+    # A misspelt node kind passes this check, because model validation reports the typo later.
     if kinds and not any(nearest(kind, NODE_KINDS, _SLIP) for kind in kinds if kind):
         line = next(iter(graph.vertices.places.values())).line
         message = "the graph is not a vswitchctl topology, because no node has a valid 'kind' attribute"
@@ -71,35 +79,41 @@ def is_foreign(graph: AttributedGraph, source: Source) -> bool:
 
 
 def without_repeats(links: Iterable[MarkedDict], source: Source) -> list[MarkedDict]:
-    """The links without duplicates, with one warning for all."""
-    kept: dict[object, MarkedDict] = {}
-    repeated = []
+    """Return the links without duplicates, and add a single warning if any duplicates were removed."""
+    unique_links: dict[object, MarkedDict] = {}
+    duplicates = []
     for link in links:
-        if kept.setdefault(_said_by(link), link) is not link:
-            repeated.append(link)
-    if repeated:
-        first = repeated[0]
+        if unique_links.setdefault(_said_by(link), link) is not link:
+            duplicates.append(link)
+    if duplicates:
+        first = duplicates[0]
         ends = " and ".join(shown(end) for end in first["ends"])
         message = (
             f"the duplicate link between two nodes ({ends}) is ignored, because the file already contains "
             "an identical link"
         )
-        if len(repeated) > 1:
-            message += f" (in total, {len(repeated)} duplicate links are ignored)"
+        if len(duplicates) > 1:
+            message += f" (in total, {len(duplicates)} duplicate links are ignored)"
         _warn(source, first.place, "links", message, "remove the duplicate link")
-    return list(kept.values())
+    return list(unique_links.values())
 
 
 def _said_by(link: MarkedDict) -> object:
     ends = link["ends"]
     if not isinstance(ends, MarkedList):
         return id(link)
-    rest = sorted((key, repr(value)) for key, value in link.items() if key not in ("ends", "description"))
-    return frozenset(map(str, ends)), tuple(rest)
+    attributes = sorted(
+        (key, repr(value)) for key, value in link.items() if key not in ("ends", "description")
+    )
+    return frozenset(map(str, ends)), tuple(attributes)
 
 
 def warn_of_drawn(graph: AttributedGraph, source: Source) -> None:
-    """Warn that labels and weights are not read: they would change files that do not mean them so."""
+    """Warn that the graph's node labels and edge weights are ignored.
+
+    Reading labels as names and weights as costs would change the meaning of files that use these attributes
+    for other purposes.
+    """
     labelled = [
         (identifier, str(attributes["label"]), graph.vertices.places[identifier])
         for identifier, attributes in graph.vertices.items()
@@ -124,7 +138,7 @@ def warn_of_drawn(graph: AttributedGraph, source: Source) -> None:
 
 
 def _number(value: Any) -> float:
-    """A weight; 1 where there is none, as other programs have it."""
+    """Convert an edge weight to a number. A missing or invalid weight is 1, the default of other programs."""
     try:
         return float(value)
     except (TypeError, ValueError):

@@ -9,12 +9,15 @@ from typing import Any
 from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_NODES
 
 MAX_REPEATED_BYTES = MAX_BYTES
-"""Maximum size of all the text that aliases or defaults repeat. A file could not hold more text either."""
+"""The maximum total size of the text that YAML aliases or default attributes may repeat.
+
+The limit equals the maximum size of a file.
+"""
 
 MAX_REPEATED_VALUES = 100_000
-"""Maximum number of values that aliases or defaults may repeat in a file of any size.
+"""The base limit for the number of values that YAML aliases or default attributes may repeat.
 
-A larger file may repeat more. Aliases may repeat one more value for each character of the file, and defaults
+The limit grows with the file. Aliases may repeat one more value for each character of the file, and defaults
 may repeat VALUES_PER_ELEMENT more values for each node and edge.
 """
 
@@ -22,7 +25,10 @@ VALUES_PER_ELEMENT = 50
 
 
 def text_bytes(text: str) -> int:
-    """Return the size of a text in the JSON of an API reply, where a control character needs six bytes."""
+    """Return the size in bytes of a string when it is encoded as JSON for an API reply.
+
+    An escaped control character needs up to six bytes.
+    """
     return len(json.dumps(text, ensure_ascii=False).encode(errors="replace")) - len('""')
 
 

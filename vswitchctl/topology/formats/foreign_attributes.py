@@ -1,4 +1,7 @@
-"""Attributes that other programs write into a graph: ignored, or reported once per cause, with a remedy."""
+"""Handles graph attributes that other programs add and that are not part of a topology.
+
+Known drawing attributes are ignored. Every other unknown attribute is reported once, with a suggested fix.
+"""
 
 from __future__ import annotations
 
@@ -34,17 +37,19 @@ DRAWING: Final = frozenset(
         "pos",
     )
 )
-"""Attributes that drawing programs add, without meaning for the network."""
+"""Drawing programs add these attributes, which have no meaning for the network."""
 
 _COLUMNS: Final = re.compile(
-    r"index|group|value|[vf][xy]"  # D3's force layout
-    r"|edge ?(label|id)|interval|timeset"  # Gephi: ExporterGraphML.java, and its statistics
+    r"index|group|value|[vf][xy]"  # D3's force layout adds these attributes.
+    # Gephi's exporter (ExporterGraphML.java) and its statistics add the attributes on the next three lines.
+    r"|edge ?(label|id)|interval|timeset"
     r"|(weighted )?(in-|out-)?degree|.*centrality|.*eccentricity|authority|hub|pageranks?"
     r"|(modularity|inferred) class|(component|strongly-connected) id|clustering.*|(number of )?triangles"
-    r"|(node|edge|port)(labels|geometry|style|viewstate|locationparameter)|shareddata",  # yFiles
+    # The yFiles library adds these attributes.
+    r"|(node|edge|port)(labels|geometry|style|viewstate|locationparameter)|shareddata",
     re.IGNORECASE,
 )
-"""Further ones, of single programs."""
+"""Matches the attribute names that are specific to D3, Gephi or yFiles."""
 
 SECTIONS: Final = (
     "name",
@@ -58,13 +63,13 @@ SECTIONS: Final = (
     "routers",
     "expect",
 )
-"""Keys of a topology that are attributes of the graph."""
+"""These top-level keys of a topology are stored as attributes of the graph itself."""
 
 ORDER: Final = "order"
-"""Edge attribute: the link's index in the list of links, which a graph does not keep."""
+"""This edge attribute stores a link's position in the topology, because graph edges have no order."""
 
 SHORT: Final = ("network", "ip", "mac", "mtu")
-"""Keys of a namespace's only interface, in a drawing."""
+"""In a graph, a namespace with one interface may have these interface keys directly on its node."""
 
 _KEYS: Final = {
     "": frozenset(SECTIONS),
@@ -78,64 +83,72 @@ _KEYS: Final = {
     ),
     "links": frozenset((ORDER, "interface", *Link.model_fields)),
 }
-"""Attributes of the graph, its nodes and its links that belong to a topology."""
+"""The valid attribute names of nodes, of links and of the graph itself (under the key '')."""
 
 
 def is_known(section: str, key: str) -> bool:
-    """Whether any node, link or graph can have the attribute; the model checks which one."""
+    """Check whether `key` is a valid attribute name in the section 'nodes', 'links' or '' (the graph).
+
+    Model validation checks later whether the attribute fits the kind of the node.
+    """
     return key in _KEYS[section]
 
 
 _SLIP: Final = 0.8
-"""Minimum similarity of a misspelt key: 'tennant' has it, 'Access' and 'acls' have not."""
+"""The minimum similarity at which an unknown key counts as a typo of a valid key.
+
+For example, 'tennant' counts as a typo of 'tenant', but 'Access' does not count as a typo of 'acls'.
+"""
 
 _LISTED: Final = 6
-"""Maximum number of attributes that a message names."""
+"""The maximum number of attribute names that one error message lists."""
 
 
 def is_column(key: str) -> bool:
-    """Whether an attribute is one that a single drawing program adds."""
+    """Check whether an attribute is specific to a drawing program such as Gephi."""
     return _COLUMNS.fullmatch(key) is not None
 
 
 def or_import(remedy: str, place: Place) -> str:
-    """A remedy by hand, and the import command where that can read the file."""
+    """Append the `vswitchctl import graph` command to a suggested fix, if the command can read the file."""
     path = PurePath(place.file)
     if path.suffix.lower() in (".graphml", ".gml", ".gexf", ".json", ".yaml", ".yml"):
         stem = as_name(path.stem) or "topology"
-        made = f"{stem}.yaml" if path.name != f"{stem}.yaml" else f"{stem}-imported.yaml"
+        output_file = f"{stem}.yaml" if path.name != f"{stem}.yaml" else f"{stem}-imported.yaml"
         return (
             f"{remedy}. Alternatively, convert the file with this command: vswitchctl import graph "
-            f"{shlex.quote(place.file)} --output {made}"
+            f"{shlex.quote(place.file)} --output {output_file}"
         )
     return remedy
 
 
 class UnknownAttributes:
-    """Collects attributes that no topology has, and reports them once for each cause."""
+    """Collects the attributes that are not valid in a topology, and reports each name only once."""
 
     def __init__(self) -> None:
         self._places: dict[tuple[str, str], list[Place]] = {}
 
     def add(self, section: str, key: str, place: Place) -> None:
-        """section: 'nodes', 'links', or '' for the graph itself."""
+        """Record an unknown attribute. `section` is 'nodes', 'links', or '' for the graph itself."""
         self._places.setdefault((section, key), []).append(place)
 
     def report(self, source: Source) -> None:
-        """Report an error for each misspelt key, and one for all other attributes together."""
+        """Report one error for each misspelt key, and a single error for all other unknown attributes."""
         foreign: dict[str, Place] = {}
         for (section, key), places in self._places.items():
-            meant = nearest(key, sorted(_KEYS[section]), _SLIP)
-            if meant is None:
+            suggestion = nearest(key, sorted(_KEYS[section]), _SLIP)
+            if suggestion is None:
                 foreign.setdefault(key, places[0])
                 continue
-            often = f" in {len(places)} {section}" if len(places) > 1 else ""
+            count_text = f" in {len(places)} {section}" if len(places) > 1 else ""
             path = (section, key) if section else (key,)
-            source.error(places[0].line, path, f"unknown key {shown(key)}{often}", f"did you mean '{meant}'?")
+            source.error(
+                places[0].line, path, f"unknown key {shown(key)}{count_text}", f"did you mean '{suggestion}'?"
+            )
         if foreign:
-            named = ", ".join(shown(key) for key in list(foreign)[:_LISTED])
+            names_text = ", ".join(shown(key) for key in list(foreign)[:_LISTED])
             if len(foreign) > _LISTED:
-                named += f" and {len(foreign) - _LISTED} more"
+                names_text += f" and {len(foreign) - _LISTED} more"
             line = min(place.line for place in foreign.values())
-            message = f"these attributes are not valid in a topology: {named}"
+            message = f"these attributes are not valid in a topology: {names_text}"
             source.error(line, (), message, or_import("remove these attributes", source.place))

@@ -1,8 +1,11 @@
-"""Converts a graph with attributes to a topology's data: shared by networkx, GraphML and node-link JSON.
+"""Converts a graph from networkx, GraphML or node-link JSON to the data of a topology.
 
-A vertex is a node; an edge is a link. What has no vertex (tenants, ...) is an attribute of the graph.
-Attributes may be the model's own (`interfaces`, ...) or the short form for drawings: a namespace with
-`network`, `ip`, `mac`, `mtu` and `interface` (eth0 where absent) has one interface.
+Each vertex becomes a node, and each edge becomes a link. All other sections, such as `tenants`, are
+attributes of the graph itself.
+
+A vertex accepts the same keys as a node in a topology file. As a shortcut for drawings, a namespace with one
+interface may set `network`, `ip`, `mac` and `mtu` directly on its vertex. The attribute `interface` then
+names the interface, and defaults to eth0.
 """
 
 from __future__ import annotations
@@ -44,13 +47,13 @@ NESTED: Final = frozenset(
     for name, declared in declared_keys(model).items()
     if (declared.containers or declared.models) and name not in ("nodes", "links")
 ) | {"subnets"}
-"""Attributes that hold lists or mappings; as a text (GraphML has scalars only) they are JSON."""
+"""These attributes hold lists or mappings. GraphML has only scalars, so it stores such values as JSON."""
 
 
 def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:
-    """The topology's data in a graph; adds to the source's findings.
+    """Convert a graph to the data of a topology, and add any errors and warnings to `source`.
 
-    None, with a finding, where the graph is of another program and describes no topology.
+    Return None if the graph is not a vswitchctl topology, or if its default attributes exceed a size limit.
     """
     if not apply_defaults(graph, source) or is_foreign(graph, source):
         return None
@@ -74,12 +77,15 @@ def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:
 
 
 def _names(graph: AttributedGraph, source: Source) -> dict[str, str]:
-    """Id -> name: the attribute 'name', which drawing programs keep apart from their ids, else the id."""
+    """Map each vertex ID to a node name.
+
+    Drawing programs generate their own IDs, so the attribute 'name' overrides the ID.
+    """
     names: dict[str, str] = {}
     places: dict[str, Place] = {}
     for identifier, attributes in graph.vertices.items():
         place = graph.vertices.places[identifier]
-        # yEd joins the ids of a box and of its content by '::', which is invalid in names.
+        # yEd gives a node inside a group box an ID such as 'n0::n1', but a node name cannot contain '::'.
         name = str(attributes.get("name", "")).strip() or identifier.replace("::", ".")
         if name in places:
             source.twice(f"node {shown(name)}", (places[name], place), ("nodes", name))
@@ -89,7 +95,7 @@ def _names(graph: AttributedGraph, source: Source) -> dict[str, str]:
 
 
 _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
-"""Booleans of XML Schema, which GraphML is based on; networkx writes them with a capital."""
+"""GraphML uses these boolean literals from XML Schema. networkx capitalizes them, as in 'True'."""
 
 
 def _known(
@@ -101,7 +107,10 @@ def _known(
     path: Path,
     unknown: UnknownAttributes,
 ) -> None:
-    """Put an attribute that a topology has. Others are reported, except those of a drawing."""
+    """Store an attribute in `data` if the attribute is valid in a topology.
+
+    Drawing attributes are ignored. Other invalid attributes are recorded in `unknown`.
+    """
     section = str(path[0]) if len(path) > 1 else ""
     if key in DRAWING or is_column(key):
         return
@@ -112,7 +121,10 @@ def _known(
 
 
 def _put(data: MarkedDict, key: str, value: Any, place: Place, source: Source, path: Path) -> None:
-    """Put one attribute: a text with a list or a mapping is decoded; an empty one is left out."""
+    """Store one attribute in `data`, decoding a string that contains a list or a mapping.
+
+    An empty string is skipped, except for a description.
+    """
     if isinstance(value, str):
         if not value.strip() and key != "description":
             return
@@ -128,12 +140,12 @@ def _put(data: MarkedDict, key: str, value: Any, place: Place, source: Source, p
 
 
 def _decoded(text: str, place: Place, source: Source, path: Path) -> Any:
-    read = read_json(text, place.file)
-    for finding in read.findings:
+    parsed = read_json(text, place.file)
+    for finding in parsed.findings:
         source.error(place.line, path, finding.message, finding.remedy)
     if isinstance(text, Written):
-        return moved(read.data, text.line - 1)
-    return None if read.data is None else mark(read.data, place)
+        return moved(parsed.data, text.line - 1)
+    return None if parsed.data is None else mark(parsed.data, place)
 
 
 def _node(attributes: MarkedDict, source: Source, path: Path, unknown: UnknownAttributes) -> MarkedDict:
@@ -141,24 +153,27 @@ def _node(attributes: MarkedDict, source: Source, path: Path, unknown: UnknownAt
     for key, value in attributes.items():
         if key != "name":
             _known(node, key, value, attributes.places[key], source, (*path, key), unknown)
-    short = [key for key in SHORT if key in node]
-    if node.get("kind") != "namespace" or "interfaces" in node or not short:
+    interface_keys = [key for key in SHORT if key in node]
+    if node.get("kind") != "namespace" or "interfaces" in node or not interface_keys:
         return node
     interface = MarkedDict(node.place)
-    for key in short:
+    for key in interface_keys:
         interface.put(key, node[key], node.places[key])
-    full = MarkedDict(node.place)
+    expanded_node = MarkedDict(node.place)
     for key, value in node.items():
         if key not in (*SHORT, "interface"):
-            full.put(key, value, node.places[key])
+            expanded_node.put(key, value, node.places[key])
     interfaces = MarkedDict(node.place)
     interfaces.put(str(node.get("interface", "eth0")), interface, node.place)
-    full.put("interfaces", interfaces, node.place)
-    return full
+    expanded_node.put("interfaces", interfaces, node.place)
+    return expanded_node
 
 
 def _declare_drawn(data: MarkedDict, nodes: MarkedDict) -> None:
-    """Declare the tenants or networks that namespaces name, where a drawing declares none."""
+    """Add the sections `tenants` and `networks` if the graph lacks them.
+
+    The added sections declare the tenants and networks that the nodes refer to.
+    """
     tenants, networks = MarkedDict(data.place), MarkedDict(data.place)
     for node in nodes.values():
         if not isinstance(node, MarkedDict) or not isinstance(tenant := node.get("tenant", ""), str):
@@ -169,10 +184,10 @@ def _declare_drawn(data: MarkedDict, nodes: MarkedDict) -> None:
         for interface in interfaces.values() if isinstance(interfaces, MarkedDict) else ():
             network = interface.get("network") if isinstance(interface, MarkedDict) else None
             if isinstance(network, str) and network not in networks:
-                drawn = MarkedDict(interface.place)
+                implied_network = MarkedDict(interface.place)
                 if tenant:
-                    drawn.put("tenant", tenant, node.places["tenant"])
-                networks.put(network, drawn, interface.places["network"])
+                    implied_network.put("tenant", tenant, node.places["tenant"])
+                networks.put(network, implied_network, interface.places["network"])
     for key, declared in (("tenants", tenants), ("networks", networks)):
         if key not in data and declared:
             data.put(key, declared, data.place)
@@ -237,17 +252,20 @@ def _link(
             _known(link, key, value, edge.attributes.places[key], source, (*path, key), unknown)
     if "ends" not in link:
         interface = edge.attributes.get("interface")
-        named = [
+        link_ends = [
             _end(end, nodes.get(end), interface, port) for end, port in zip(ends, edge.ports, strict=True)
         ]
-        link.put("ends", mark(named, link.place), link.place)
+        link.put("ends", mark(link_ends, link.place), link.place)
     return link
 
 
 def _end(name: str, node: Any, interface: Any, port: str) -> str:
-    """An end with its interface: that of the edge, that of its port, else the only one."""
-    has_some = isinstance(node, MarkedDict) and node.get("kind") in ("namespace", "tun", "vm")
-    interfaces = node.get("interfaces") if has_some else None
+    """Return one end of a link as 'node:interface', or as 'node' if no interface can be determined.
+
+    The edge's `interface` attribute is tried first, then the edge's port, and then the node's only interface.
+    """
+    is_endpoint = isinstance(node, MarkedDict) and node.get("kind") in ("namespace", "tun", "vm")
+    interfaces = node.get("interfaces") if is_endpoint else None
     if not isinstance(interfaces, MarkedDict):
         return name
     if interface is not None:

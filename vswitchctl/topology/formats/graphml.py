@@ -1,4 +1,7 @@
-"""Reads GraphML to marked data, with line numbers and without entities."""
+"""Reads GraphML files and records the line number of each value.
+
+Files that define XML entities are rejected.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +16,18 @@ from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, Source, shown
 
 _LABELS: Final = frozenset(("NodeLabel", "EdgeLabel", "Label.Text"))
-"""Elements with the text of a box or line, of yEd and of yFiles (https://yed.yworks.com/support/manual)."""
+"""yEd and yFiles store node and edge labels in these elements (https://yed.yworks.com/support/manual)."""
 
 _BOOLEANS: Final = {"true": True, "1": True, "false": False, "0": False}
-"""Booleans of XML Schema (part 2, section 3.2.2.1); programs written in Python begin them with a capital."""
+"""The boolean literals of XML Schema (part 2, section 3.2.2.1). Python programs capitalize them."""
 
 
 @dataclass(slots=True)
 class _Part:
-    """The open graph, node or edge, which gets the attributes.
+    """A graph, node or edge element whose end tag has not been read yet.
 
-    label: its text in a drawing program. ends: of a hyperedge. box: it has a graph inside.
+    `label` is the text that a drawing program displays. `ends` lists the endpoints of a hyperedge. `box` is
+    true for a node that contains a nested graph.
     """
 
     element: str
@@ -35,7 +39,7 @@ class _Part:
 
 
 class _Reader(XmlReader):
-    """Handles elements by http://graphml.graphdrawing.org/specification.html ."""
+    """Builds a graph from GraphML elements (http://graphml.graphdrawing.org/specification.html)."""
 
     format = "GraphML"
     whole = "topologies"
@@ -119,20 +123,24 @@ class _Reader(XmlReader):
             return
         attributes = self.open[-1].attributes
         if key in attributes:
-            first = attributes.places[key].line
-            message = f"attribute {shown(key)} appears twice, first on line {first}"
+            first_line = attributes.places[key].line
+            message = f"attribute {shown(key)} appears twice, first on line {first_line}"
             self.source.error(self.place.line, (), message, "remove one of the two attributes")
             return
         text = "".join(self.text)
-        # Line breaks written as character references do not match lines of the file.
-        lined = self.began + text.count("\n") == self.place.line
+        # A character reference such as '&#10;' adds a line to the text but not to the file. Line numbers
+        # inside the text are tracked only if both line counts agree.
+        lines_match = self.began + text.count("\n") == self.place.line
         value = self._value(identifier, text)
         attributes.put(
-            key, Written(value, self.began) if lined and isinstance(value, str) else value, self.place
+            key, Written(value, self.began) if lines_match and isinstance(value, str) else value, self.place
         )
 
     def _value(self, identifier: str, text: str) -> str | bool:
-        """A text, or a boolean where its key is declared as one."""
+        """Convert the text to a boolean if its GraphML key has the type 'boolean'.
+
+        Otherwise return the text.
+        """
         return _BOOLEANS.get(text.strip().lower(), text) if identifier in self.booleans else text
 
     def _close(self, part: _Part) -> None:
@@ -140,22 +148,26 @@ class _Reader(XmlReader):
         attributes = part.attributes
         if part.label and "label" not in attributes:
             attributes.put("label", part.label, attributes.place)
-        said = "kind" in attributes
+        has_kind = "kind" in attributes
         self.closed.setdefault(part.element, []).append(attributes)
         if part.element == "edge":
             ends, ports = (
-                (part.xml.get(f"source{of}", ""), part.xml.get(f"target{of}", "")) for of in ("", "port")
+                (part.xml.get(f"source{suffix}", ""), part.xml.get(f"target{suffix}", ""))
+                for suffix in ("", "port")
             )
             self.graph.edges.append(Edge(*ends, attributes, ports))
         elif part.element == "hyperedge":
             self.graph.hyperedges.append(Hyperedge(tuple(part.ends), attributes))
-        elif part.element == "node" and part.box and not said:
+        elif part.element == "node" and part.box and not has_kind:
             self.graph.boxes[part.xml.get("id", "")] = attributes
         elif part.element == "node":
             self._node(self.graph.vertices, part.xml.get("id", ""), attributes)
 
     def apply_defaults(self) -> bool:
-        """Give each element the default attributes that it lacks. Return False if they exceed a limit."""
+        """Give each element the default attributes that it lacks.
+
+        Return False if the copied defaults would exceed a size limit.
+        """
         uses = [(self._defaults_of(element), parts) for element, parts in self.closed.items()]
         error = defaults_error(*((defaults, len(parts)) for defaults, parts in uses))
         if error is not None:
@@ -184,7 +196,7 @@ class _Reader(XmlReader):
 
 
 def parse_graphml(text: str, source: Source) -> AttributedGraph | None:
-    """The graph in a GraphML text. None, with a finding, where there is none."""
+    """Parse GraphML text into a graph. On failure, add an error to `source` and return None."""
     reader = _Reader(source)
     if not reader.read(text) or not reader.apply_defaults():
         return None
@@ -196,7 +208,10 @@ def parse_graphml(text: str, source: Source) -> AttributedGraph | None:
 
 
 def read_graphml(text: str, file: str) -> Source:
-    """Marked data of the topology that a GraphML text draws; `data` is None where it could not be read."""
+    """Parse GraphML text into topology data with line numbers.
+
+    The result's `data` is None if the text cannot be read.
+    """
     source = Source(Place(file))
     graph = parse_graphml(text, source)
     source.data = None if graph is None else topology_data(graph, source)

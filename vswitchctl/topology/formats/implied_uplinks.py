@@ -1,4 +1,8 @@
-"""Write links between bridges and physical LANs as such, without the uplinks that they stand for."""
+"""Removes generated uplinks from an exported topology.
+
+Loading a file generates an uplink node for each link between a bridge and a physical LAN. An export restores
+the original link.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,10 @@ from vswitchctl.model.topology import Bridge, Lan, Topology, Uplink
 
 
 def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
-    """data: the topology as plain data. It loads to an equal topology."""
+    """Return `data` with each generated uplink replaced by a direct link from its bridge to its LAN.
+
+    `data` is the topology as dicts and lists. Loading the result gives an equal topology.
+    """
     implied = _implied(topology)
     if not implied:
         return data
@@ -19,9 +26,9 @@ def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
 
 
 def _implied(topology: Topology) -> dict[str, str]:
-    """Uplink -> the LAN that its bridge is linked to in its place: see `Topology`."""
-    found = dict[str, str]()
-    linked = Counter(end for link in topology.links for end in link.ends)
+    """Map each uplink that `Topology` would generate from a bridge-to-LAN link to the name of the LAN."""
+    lan_by_uplink = dict[str, str]()
+    link_counts = Counter(end for link in topology.links for end in link.ends)
     for link in topology.links:
         bridge, name = link.ends
         node = topology.nodes.get(name)
@@ -38,6 +45,6 @@ def _implied(topology: Topology) -> dict[str, str]:
                 lan=node.lan,
                 shared_with_host=lan.shared_with_host,
             )
-            if node == implied and linked[name] == 1:
-                found[name] = node.lan
-    return found
+            if node == implied and link_counts[name] == 1:
+                lan_by_uplink[name] = node.lan
+    return lan_by_uplink

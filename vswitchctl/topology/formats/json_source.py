@@ -1,7 +1,8 @@
-"""Reads JSON to marked data: an iterative reader (RFC 8259), for the standard library's gives no lines.
+"""Parses JSON (RFC 8259) without recursion, and records the line number of each value.
 
-libyaml knows them, but refuses surrogate pairs, long keys and a colon on the next line, and accepts commas
-and quotes that JSON does not have.
+The standard library's parser does not provide line numbers. libyaml provides line numbers, but rejects
+surrogate pairs, long keys and a colon on the line after its key. libyaml also accepts commas and quotes that
+are not valid JSON.
 """
 
 from __future__ import annotations
@@ -31,11 +32,11 @@ _NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _WORD: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _LITERALS: Final = {"true": True, "false": False, "null": None}
 _LONGEST_INT = 18
-"""Maximum digits of an integer; a longer one is out of every range here, and stays a text."""
+"""The maximum number of digits in an integer. No key accepts a longer number, so it stays a string."""
 
 
 class _Reader:
-    """A cursor over the text with its line, and the stack of open containers."""
+    """A JSON parser that tracks the current line and a stack of the unclosed objects and arrays."""
 
     def __init__(self, text: str, source: Source) -> None:
         self.text = text
@@ -60,9 +61,9 @@ class _Reader:
         return (*path, self.keys[-1][0]) if self.keys[-1][0] else path
 
     def peek(self) -> str:
-        """The next character that is not a space; '' at the end. Keeps the line."""
-        found = _SPACE.match(self.text, self.at)
-        self.at = found.end() if found else self.at
+        """Skip whitespace, update the line number, and return the next character, or '' at the end."""
+        whitespace = _SPACE.match(self.text, self.at)
+        self.at = whitespace.end() if whitespace else self.at
         lines = self.text.count("\n", self.counted_to, self.at)
         self.counted_to = self.at
         if lines:
@@ -96,10 +97,10 @@ class _Reader:
         number = _NUMBER.match(self.text, self.at)
         if number:
             self.at = number.end()
-            whole = number.group()
+            literal = number.group()
             if number.group(1) or number.group(2):
-                return float(whole)
-            return int(whole) if len(whole) <= _LONGEST_INT else whole
+                return float(literal)
+            return int(literal) if len(literal) <= _LONGEST_INT else literal
         word = _WORD.match(self.text, self.at)
         if word and word.group() in _LITERALS:
             self.at = word.end()
@@ -110,7 +111,7 @@ class _Reader:
         )
 
     def read(self) -> Any:
-        """The value of the whole text. Raises Unreadable."""
+        """Parse the whole text and return its value. Raise Unreadable if the text is invalid."""
         root = self._value()
         while self.stack:
             container, _ = self.stack[-1]
@@ -125,7 +126,7 @@ class _Reader:
         return root
 
     def _value(self) -> Any:
-        """A scalar, or a container, which is then open on the stack."""
+        """Parse a scalar, or start a new object or array and push it onto the stack."""
         self.values += 1
         if self.values > MAX_NODES:
             raise self.stop(*too_many())
@@ -186,7 +187,10 @@ class _Reader:
 
 
 def read_json(text: str, file: str) -> Source:
-    """Marked data of a JSON text; `data` is None where it could not be read; a finding says why."""
+    """Parse JSON text into data with line numbers.
+
+    If parsing fails, the result's `data` is None and its `findings` contain the error.
+    """
     source = Source(Place(file))
     try:
         require_text(text, source)

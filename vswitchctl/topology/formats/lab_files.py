@@ -1,6 +1,6 @@
-"""Recognize files of other programs that look like a topology.
+"""Recognizes files from other network lab programs that could be mistaken for a topology.
 
-YAML of containerlab and netlab, JSON of GNS3 and MiniEdit.
+The recognized formats are containerlab and netlab (YAML), and GNS3 and MiniEdit (JSON).
 """
 
 from __future__ import annotations
@@ -11,25 +11,25 @@ from vswitchctl.topology.formats.foreign_attributes import or_import
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Source
 
 _NETLAB: Final = frozenset(("defaults", "provider", "module", "plugin", "addressing", "vlans", "vrfs", "bgp"))
-"""Keys of netlab; nearly all of its files have some (https://netlab.tools/topology-reference/)."""
+"""Nearly every netlab file has at least one of these keys (https://netlab.tools/topology-reference/)."""
 
 _OURS: Final = frozenset(("description", "hosts", "tenants", "networks", "qos", "acls", "routers", "expect"))
 
 
 _GNS3: Final = frozenset(("project_id", "revision", "topology"))
-"""Keys that each file of GNS3 has (gns3server/schemas/topology.py)."""
+"""Every GNS3 file has these keys (see gns3server/schemas/topology.py)."""
 
 _MINIEDIT: Final = frozenset(("controllers", "hosts", "links", "switches"))
-"""Keys that each file of MiniEdit has (saveTopology in Mininet's examples/miniedit.py)."""
+"""Every MiniEdit file has these keys (see saveTopology in Mininet's examples/miniedit.py)."""
 
 Program = Literal["containerlab", "netlab", "GNS3", "MiniEdit"]
 
 IMPORTED: Final[tuple[Program, ...]] = ("containerlab", "netlab")
-"""Programs with files that `import graph` reads."""
+"""The command `vswitchctl import graph` can read the files of these programs."""
 
 
 def program_of(data: Any) -> Program | None:
-    """The program that a document is written for, if it is one of these."""
+    """Return the name of the lab program that the document was written for, or None if no program matches."""
     if not isinstance(data, MarkedDict):
         return None
     if data.keys() >= _GNS3:
@@ -41,17 +41,21 @@ def program_of(data: Any) -> Program | None:
         return "containerlab"
     nodes, links = data.get("nodes"), data.get("links")
     settings = _parts(nodes)
-    ours = not _OURS.isdisjoint(data) or _have(settings, "kind") or _have(links, "ends")
-    if ours or _have(links, "source") or not any(key in data for key in ("nodes", "links", "groups")):
+    is_topology = not _OURS.isdisjoint(data) or _have(settings, "kind") or _have(links, "ends")
+    if is_topology or _have(links, "source") or not any(key in data for key in ("nodes", "links", "groups")):
         return None
     keys = {key.partition(".")[0] for key in data}
     names = {str(name) for name in (nodes if isinstance(nodes, MarkedDict) else map(_name, settings))}
-    joined = isinstance(links, MarkedDict) or any(_joins(link, names) for link in _parts(links))
-    return "netlab" if keys & _NETLAB or joined or any(isinstance(node, str) for node in settings) else None
+    has_netlab_links = isinstance(links, MarkedDict) or any(_joins(link, names) for link in _parts(links))
+    return (
+        "netlab"
+        if keys & _NETLAB or has_netlab_links or any(isinstance(node, str) for node in settings)
+        else None
+    )
 
 
 def _parts(section: Any) -> list[Any]:
-    """Its items or values; none where it is neither a list nor a mapping."""
+    """Return the items of a list or the values of a mapping. Return an empty list for any other type."""
     if isinstance(section, MarkedDict):
         return list(section.values())
     return section if isinstance(section, list) else []
@@ -66,14 +70,20 @@ def _name(node: Any) -> Any:
 
 
 def _joins(link: Any, names: set[str]) -> bool:
-    """Whether a link has one of netlab's forms: 'r1-r2', [r1, r2], {r1: , r2: }, or with interfaces."""
+    """Check whether a link is written in netlab's syntax.
+
+    netlab accepts 'r1-r2', [r1, r2], {r1: , r2: } and a mapping with the key 'interfaces'.
+    """
     if isinstance(link, MarkedDict):
         return "interfaces" in link or any(name in names for name in link)
     return isinstance(link, str | MarkedList)
 
 
 def is_lab_file(source: Source) -> bool:
-    """Whether a document is of such a program; one finding reports it, instead of all others."""
+    """Check whether the document was written for another lab program, such as containerlab.
+
+    If so, replace all errors in `source` with a single error that names the program.
+    """
     program = program_of(source.data)
     if program is None:
         return False

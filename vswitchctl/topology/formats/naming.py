@@ -1,4 +1,4 @@
-"""Makes valid names of any text: ASCII, short, unique."""
+"""Converts arbitrary text to short, unique ASCII names that are valid in a topology."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.checks.names import device_problem
 
 NAME_MAX: Final = 63
-"""Maximum length of a name, as in `model.topology.Name`."""
+"""The maximum length of a name. The model's `Name` type has the same limit."""
 
 _LETTERS: Final = {
     "ß": "ss",
@@ -35,26 +35,32 @@ _LETTERS: Final = {
     "ŋ": "ng",
 }
 _SPELLED: Final = str.maketrans(_LETTERS | dict.fromkeys("'’‘`´", ""))
-"""Latin letters that Unicode does not decompose into a base letter and an accent; apostrophes join words."""
+"""Translates Latin letters such as 'ß' to ASCII, because Unicode normalization leaves them unchanged.
+
+The table also deletes apostrophes, so that they do not split a word.
+"""
 
 
 def as_name(text: str, longest: int = NAME_MAX) -> str:
-    """A valid name that reads like the text: 'St. Gallen (old)' -> 'St-Gallen-old'. '' without letters."""
+    """Convert text to a valid name, for example 'St. Gallen (old)' to 'St-Gallen-old'.
+
+    Return '' if the text has no usable letters or digits.
+    """
     decomposed = unicodedata.normalize("NFKD", text[: longest * 8].translate(_SPELLED))
-    plain = decomposed.encode("ascii", "ignore").decode()
-    joined = re.sub(r"(?:[^A-Za-z0-9_.]|\.(?![A-Za-z0-9]))+", "-", plain)
-    return joined.lstrip("-._")[:longest].rstrip("-.")
+    ascii_text = decomposed.encode("ascii", "ignore").decode()
+    hyphenated = re.sub(r"(?:[^A-Za-z0-9_.]|\.(?![A-Za-z0-9]))+", "-", ascii_text)
+    return hyphenated.lstrip("-._")[:longest].rstrip("-.")
 
 
 class DeviceNames:
-    """Allocates valid device names, each once."""
+    """Allocates unique, valid device names."""
 
     def __init__(self) -> None:
         self._taken: set[str] = set()
         self._next: defaultdict[str, int] = defaultdict(lambda: 2)
 
     def take(self, text: str, longest: int) -> bool:
-        """Reserve a text as it is; False where it is invalid or taken."""
+        """Reserve `text` as a name. Return False if the name is invalid or already in use."""
         if (
             not text
             or text in self._taken
@@ -66,7 +72,10 @@ class DeviceNames:
         return True
 
     def give(self, longest: int, *texts: str) -> str:
-        """A name after the first text with usable letters; numbered where it is taken."""
+        """Reserve and return a name that is derived from the first usable string in `texts`.
+
+        If the name is already in use, append a number.
+        """
         base = next(filter(None, (as_name(text, longest) for text in texts)), "node")
         if device_problem(base[:IFNAME_MAX]):
             base = f"n-{base}"[:longest]

@@ -24,23 +24,29 @@ if TYPE_CHECKING:
 
 
 def plain(topology: Topology) -> dict[str, Any]:
-    """The document as plain data, without defaults, nor the links of VLANs, which follow from others."""
+    """Return the topology as dicts and lists, omitting default values.
+
+    The links of VLAN interfaces are also omitted, because they are derived from the other links.
+    """
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if "links" in data:
         data["links"] = [link for link in data["links"] if link.get("kind") != "vlan"]
     for node in data.get("nodes", {}).values():
         for interface in node.get("interfaces", {}).values():
-            if interface.get("chosen") == []:  # a file's `ip: auto`, before any address was chosen
+            # An empty list means that the interface has `ip: auto` but has not been assigned an address yet.
+            if interface.get("chosen") == []:
                 del interface["chosen"]
                 interface["ip"] = [*interface["ip"], "auto"] if "ip" in interface else "auto"
     return data
 
 
 def to_networkx(topology: Topology) -> nx.MultiGraph:
-    """A MultiGraph: a vertex per node, an edge per link (two interfaces may lead to one bridge).
+    """Convert the topology to a networkx graph with a vertex for each node and an edge for each link.
 
-    Attributes are those of the model. The graph's own: all of the document but nodes and links.
-    An edge has `ends` ('node:interface'), `kind`, `cost` and `order`, its place among the links.
+    The result is a MultiGraph, because two interfaces of a node may be linked to the same bridge. The
+    attributes have the same names as the model's fields. All sections other than the nodes and links become
+    attributes of the graph itself. An edge has the attributes `ends` ('node:interface'), `kind`, `cost` and
+    `order` (the position in the list of links).
     """
     data = plain(topology)
     nodes, links = data.pop("nodes", {}), data.pop("links", [])
@@ -56,7 +62,10 @@ def to_networkx(topology: Topology) -> nx.MultiGraph:
 
 
 def load_networkx(graph: nx.Graph, name: str = "graph") -> Document:
-    """The document in a networkx graph of any class; `name` is the file's in findings."""
+    """Load a topology document from any type of networkx graph.
+
+    Error messages show `name` as the file name.
+    """
     source = Source(Place(name))
     try:
         source.data = topology_data(_attributed(graph, source.place), source)
@@ -66,7 +75,10 @@ def load_networkx(graph: nx.Graph, name: str = "graph") -> Document:
 
 
 def from_networkx(graph: nx.Graph, name: str = "graph") -> Topology:
-    """The inverse of `to_networkx`. Raises InvalidTopology with every error."""
+    """Convert a networkx graph to a topology.
+
+    Raise InvalidTopology with all errors if the graph is invalid.
+    """
     return load_networkx(graph, name).require()
 
 
@@ -80,7 +92,10 @@ def _attributed(graph: nx.Graph, place: Place) -> AttributedGraph:
 
 
 def dump_yaml(topology: Topology) -> str:
-    """A YAML document without defaults, in the order of the model; loads to an equal topology."""
+    """Return the topology as YAML, with the keys in the model's order and without default values.
+
+    Loading the result gives an equal topology.
+    """
     return yaml.dump(
         with_lan_links(topology, plain(topology)),
         Dumper=_Dumper,
@@ -96,7 +111,7 @@ def dump_json(topology: Topology) -> str:
 
 
 def dump_node_link(topology: Topology) -> str:
-    """networkx's node-link JSON (`nx.node_link_graph` reads it back)."""
+    """Return the topology as node-link JSON, which `nx.node_link_graph` can read."""
     import networkx as nx
 
     data = nx.node_link_data(to_networkx(topology), edges="links")
@@ -104,7 +119,10 @@ def dump_node_link(topology: Topology) -> str:
 
 
 def dump_graphml(topology: Topology) -> str:
-    """GraphML (`nx.read_graphml` reads it back); lists and mappings are JSON texts in it."""
+    """Return the topology as GraphML, which `nx.read_graphml` can read.
+
+    Lists and mappings are encoded as JSON strings.
+    """
     graph = to_networkx(topology)
     import networkx as nx
 
@@ -115,7 +133,7 @@ def dump_graphml(topology: Topology) -> str:
 
 
 def _as_json(data: Any, indent: int | None = None) -> str:
-    """Return JSON with all control characters escaped, because the readers refuse a file that has them."""
+    """Return JSON with all control characters escaped, because vswitchctl rejects files that contain them."""
     return escape_document(json.dumps(data, indent=indent, ensure_ascii=False))
 
 
@@ -128,15 +146,15 @@ def _scalar(value: Any) -> Any:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Quotes every text that some YAML reader would read as another type; never writes aliases."""
+    """A YAML dumper that never writes aliases, and quotes strings that could be parsed as another type."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
 
 
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    # Readers treat a no-break space as a space, except inside quotes.
-    # A control character can be escaped only inside double quotes.
+    # Two kinds of characters also require double quotes. An unquoted no-break space could be read as a normal
+    # space, and a control character can be escaped only inside double quotes.
     style = '"' if trap(text) or re.search(f"[{ODD_SPACES}]", text) or needs_escaping(text) else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 

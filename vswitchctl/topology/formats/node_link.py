@@ -1,4 +1,4 @@
-"""Reads networkx's node-link JSON to a graph with attributes."""
+"""Reads a topology from the node-link JSON format of networkx."""
 
 from __future__ import annotations
 
@@ -15,14 +15,17 @@ _NODE_LINK_KEYS: Final = ("directed", "multigraph", "graph", "nodes", *_EDGE_KEY
 
 
 def is_node_link(data: Any) -> bool:
-    """Whether data is in node-link form: lists of nodes and edges. A topology has a mapping of nodes."""
+    """Check whether the data is in node-link format, which has a list of nodes and a list of edges.
+
+    A normal topology file stores its nodes in a mapping instead.
+    """
     if not isinstance(data, MarkedDict) or not isinstance(data.get("nodes"), MarkedList):
         return False
     return any(isinstance(data.get(key), MarkedList) for key in _EDGE_KEYS)
 
 
 def node_link_data(source: Source) -> None:
-    """Replace node-link data by the topology's data."""
+    """Convert `source.data` from the node-link format to the structure of a topology file."""
     data: MarkedDict = source.data
     attributes = data.get("graph", MarkedDict(data.place))
     if not isinstance(attributes, MarkedDict):
@@ -64,11 +67,11 @@ def _vertex(graph: AttributedGraph, vertex: Any, source: Source, path: Path, pla
             'write each node in the form {"id": "br-a", "kind": "bridge"}',
         )
     elif str(name) in graph.vertices:
-        first = graph.vertices.places[str(name)].line
+        first_line = graph.vertices.places[str(name)].line
         source.error(
             place.line,
             path,
-            f"node {shown(str(name))} appears twice, first on line {first}",
+            f"node {shown(str(name))} appears twice, first on line {first_line}",
             "remove one of the two nodes",
         )
     else:

@@ -1,4 +1,8 @@
-"""Loads a Python file that defines `topology`: a program, run only by the command line, for its own user."""
+"""Loads a topology by running a Python file that defines the variable `topology`.
+
+The file can contain arbitrary code, so only the command-line tool runs it, with the permissions of the
+calling user.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +20,14 @@ from vswitchctl.topology.validate import assemble
 
 
 def run_file(path: FilePath) -> Document:
-    """Run the file and take its `topology`: a TopologyBuilder, a Topology or a networkx graph."""
+    """Run a Python file and return the document for its variable `topology`.
+
+    The variable must hold a TopologyBuilder, a Topology or a networkx graph.
+    """
     source = Source(Place(str(path)))
-    path.open("rb").close()  # an unreadable file is the caller's OSError, not an error of the program
+    # Open the file first, so that an unreadable file raises OSError instead of being reported as a failure of
+    # the user's program.
+    path.open("rb").close()
     try:
         names = runpy.run_path(str(path))
     except (Exception, SystemExit) as error:  # noqa: BLE001 - a user's program may raise anything; it is reported
@@ -41,7 +50,7 @@ def run_file(path: FilePath) -> Document:
 
 
 def document_of(value: Any, source: Source) -> Document:
-    """The Document of a builder, a Topology or a networkx graph."""
+    """Convert a TopologyBuilder, a Topology or a networkx graph to a Document."""
     if isinstance(value, TopologyBuilder):
         return value.document()
     import networkx as nx
@@ -63,7 +72,7 @@ def _named(error: BaseException) -> str:
 
 
 def _line_of(error: BaseException, file: str) -> int:
-    """The last line of the user's own file that the error passed."""
+    """Return the line of the user's file that appears last in the traceback, or 0 if no line appears."""
     if isinstance(error, SyntaxError) and error.filename == file:
         return error.lineno or 0
     frames = traceback.extract_tb(error.__traceback__)

@@ -1,4 +1,4 @@
-"""Reads XML by expat's events: with line numbers, and without entities."""
+"""Parses XML with expat, tracks line numbers, and rejects documents that could define XML entities."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from vswitchctl.topology.loading.marked_data import MAX_NODES, Place, Source, Un
 
 
 class XmlReader:
-    """Calls `start` and `end` for each element, by its name without the namespace.
+    """The base class of the XML readers, which calls `start` and `end` for each element.
 
-    format: for messages. whole: what one document holds.
+    Both methods receive the element name without its namespace. Error messages use `format` as the name of
+    the file format, and `whole` as the plural noun for the content, such as 'graphs'.
     """
 
     format = "XML"
@@ -19,7 +20,8 @@ class XmlReader:
 
     def __init__(self, source: Source) -> None:
         self.source = source
-        # The text is decoded already, whatever encoding it declares.
+        # The text is already decoded and is passed to expat as UTF-8, so the encoding in the XML declaration
+        # is overridden.
         self.parser = expat.ParserCreate("utf-8", namespace_separator=" ")
         self.parser.StartElementHandler = self._start
         self.parser.EndElementHandler = lambda name: self.end(name.rpartition(" ")[2])
@@ -27,13 +29,16 @@ class XmlReader:
         self.elements = 0
 
     def start(self, element: str, xml: dict[str, str]) -> None:
-        """Read a start tag. xml: its attributes."""
+        """Handle a start tag. `xml` holds the attributes of the tag."""
 
     def end(self, element: str) -> None:
-        """Read an end tag."""
+        """Handle an end tag."""
 
     def read(self, text: str) -> bool:
-        """Whether the whole text could be read; a finding says why not."""
+        """Parse the text and return True.
+
+        If parsing fails, add an error to `self.source` and return False.
+        """
         try:
             require_text(text, self.source)
             self.parser.Parse(text.encode(), True)
@@ -51,7 +56,7 @@ class XmlReader:
         return Place(self.source.place.file, self.parser.CurrentLineNumber)
 
     def stop(self, message: str, remedy: str) -> NoReturn:
-        """End the reading with a finding."""
+        """Record an error at the current line, and stop parsing by raising Unreadable."""
         self.source.error(self.place.line, (), message, remedy)
         raise Unreadable
 

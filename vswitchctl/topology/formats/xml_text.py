@@ -1,4 +1,4 @@
-"""Decodes an XML file by its encoding."""
+"""Detects the character encoding of an XML file, and decodes the file."""
 
 from __future__ import annotations
 
@@ -13,14 +13,19 @@ _DECLARATION: Final = re.compile(rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za
 _READ: Final = re.compile(
     r"iso8859-\d+|cp\d+|koi8-\w|mac-\w+|shift_jis|euc_\w+|gb2312|gbk|gb18030|big5(hkscs)?|ascii"
 )
-"""Encodings, by their names in Python. Some others take quadratic time (idna)."""
+"""Matches the Python names of the supported encodings.
+
+The list is restricted because some codecs, such as idna, need quadratic time.
+"""
 
 
 def decode_xml(raw: bytes, source: Source) -> str:
-    """The text. Raises Unreadable, with a finding, where its encoding is unknown or wrong.
+    """Decode the bytes of an XML file.
 
-    Valid UTF-8 is read as such whatever it declares: text of another encoding hardly ever is valid, and
-    editors save as UTF-8 without changing the declaration.
+    If the encoding is unsupported or wrong, add an error to `source` and raise Unreadable.
+
+    A file that is valid UTF-8 is decoded as UTF-8 even if it declares another encoding. Editors often save as
+    UTF-8 without updating the declaration, and text in another encoding is rarely valid UTF-8.
     """
     if len(raw) > MAX_BYTES:
         return decode(raw, source)
@@ -47,7 +52,9 @@ def _decoded(raw: bytes, name: str, source: Source) -> str:
         )
         raise Unreadable
     if codec == "iso8859-1" and re.search(rb"[\x80-\x9f]", raw):
-        codec = "cp1252"  # Control characters there: browsers take it for Windows' code page, too.
+        # The bytes 0x80 to 0x9f are control characters in ISO-8859-1. A file with such bytes is decoded as
+        # Windows-1252, as in web browsers.
+        codec = "cp1252"
     try:
         return raw.decode(codec)
     except UnicodeDecodeError as error:

@@ -11,7 +11,7 @@ import yaml
 from vswitchctl.topology.loading.marked_data import MAX_DEPTH, ODD_SPACES, Source
 
 _EVENTS: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""Only its parser is used: nothing is ever constructed."""
+"""Only the parser of this PyYAML loader is used, so the loader never constructs Python objects."""
 
 _ODD_SPACE = re.compile(f"[{ODD_SPACES}]")
 
@@ -31,16 +31,16 @@ def _as_typed(value: str, typed: str) -> str:
     """Return a scalar's value with its original space characters restored."""
     if not _ODD_SPACE.search(typed):
         return value
-    characters, at = [], 0
+    characters, search_start = [], 0
     for character in value:
-        found = at
-        while found < len(typed) and typed[found] != character:
-            if character == " " and _ODD_SPACE.match(typed, found):
+        position = search_start
+        while position < len(typed) and typed[position] != character:
+            if character == " " and _ODD_SPACE.match(typed, position):
                 break
-            found += 1
-        if found < len(typed):
-            at = found + 1
-            character = typed[found]  # noqa: PLW2901
+            position += 1
+        if position < len(typed):
+            search_start = position + 1
+            character = typed[position]  # noqa: PLW2901
         characters.append(character)
     return "".join(characters)
 
@@ -49,8 +49,8 @@ def report_syntax_error(source: Source, error: yaml.MarkedYAMLError, text: str) 
     mark = error.problem_mark or error.context_mark
     line = mark.line + 1 if mark else 0
     lines = text.splitlines()
-    here = lines[line - 1] if 0 < line <= len(lines) else ""
-    if "\t" in here[: len(here) - len(here.lstrip())]:
+    line_text = lines[line - 1] if 0 < line <= len(lines) else ""
+    if "\t" in line_text[: len(line_text) - len(line_text.lstrip())]:
         source.error(
             line,
             (),

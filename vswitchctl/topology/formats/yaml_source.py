@@ -1,6 +1,8 @@
-"""Reads YAML to marked data, safely: no tags, bounded aliases and depth, no scalars ambiguous in YAML 1.1.
+"""Parses YAML safely, and records the line number of each value.
 
-Built on PyYAML's event stream, which is iterative, instead of its composer, which recurses.
+The reader rejects custom tags and unquoted values that are ambiguous in YAML 1.1. The reader also limits
+alias expansion and nesting depth. PyYAML's composer is recursive, so this module uses PyYAML's event stream
+instead.
 """
 
 from __future__ import annotations
@@ -40,10 +42,10 @@ _SAID_ALIKE: Final = {
     **dict.fromkeys(("true", "True", "TRUE"), True),
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
-"""The booleans of YAML 1.1 that YAML 1.2 has, too (section 10.3.2)."""
+"""Both YAML 1.1 and YAML 1.2 (section 10.3.2) read these words as booleans."""
 _RATE_KEYS: Final = frozenset(("max_rate", "min_rate", "burst"))
 _WORDS: Final = frozenset(("yes", "no", "on", "off", "true", "false", "null"))
-"""The scalars beginning with a letter that some YAML reader takes for no text, in any case."""
+"""Some YAML parsers read these words as a boolean or as null, in lowercase or in uppercase."""
 _BASE60 = re.compile(r"[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?")
 _MAC = re.compile(r"[0-9]{2}(:[0-9]{2}){5}")
 _OCTAL = re.compile(r"[-+]?0o?[0-9_]+")
@@ -63,28 +65,32 @@ _TRAPS: Final = (
 
 
 def trap(text: str) -> tuple[str, str] | None:
-    """Message and remedy for an unquoted scalar that YAML 1.1 (its type repository) reads as another type.
+    """Return an error message and a suggested fix if an unquoted YAML value is ambiguous.
 
-    None for a scalar that every YAML reader reads alike.
+    For example, the YAML 1.1 type repository defines 'no' as a boolean and '010' as an octal number. Return
+    None if all YAML parsers agree on the value.
     """
-    shape = next((shape for shape, _ in _TRAPS if shape.fullmatch(text)), None)
-    if shape is None or (shape is _BASE60 and text.startswith("0")) or text.strip("+-") == "0":
+    pattern = next((pattern for pattern, _ in _TRAPS if pattern.fullmatch(text)), None)
+    if pattern is None or (pattern is _BASE60 and text.startswith("0")) or text.strip("+-") == "0":
         return None
-    what = "this MAC address" if _MAC.fullmatch(text) else shown(text)
-    message = dict(_TRAPS)[shape].format(what)
+    subject = "this MAC address" if _MAC.fullmatch(text) else shown(text)
+    message = dict(_TRAPS)[pattern].format(subject)
     written = shown(text, quoted=False)
-    if shape is _OCTAL:
+    if pattern is _OCTAL:
         return (
             message,
             f'write {written.lstrip("+-0o") or 0} if you mean a number, or "{written}" if you mean a string',
         )
-    if shape is _ODD_NUMBER and (number := _plainly(text)):
+    if pattern is _ODD_NUMBER and (number := _plainly(text)):
         return message, f'write {number} if you mean a number, or "{written}" if you mean a string'
     return message, f'put the value in quotes: "{written}"'
 
 
 def _plainly(text: str) -> str:
-    """'1e8' and '100_000_000' -> '100000000'; '' where the number is not a whole one of usual size."""
+    """Rewrite a number such as '1e8' or '100_000_000' in plain digits, as '100000000'.
+
+    Return '' if the text is not an integer of at most 15 digits.
+    """
     try:
         number = float(text.replace("_", "")) if not text.startswith(("0b", "+0b", "-0b")) else int(text, 2)
     except ValueError:
@@ -98,9 +104,10 @@ _DROPPED: Final = object()
 
 @dataclass(slots=True)
 class _Frame:
-    """A collection under construction. size: values in it, aliases expanded. height: levels below it.
+    """A YAML mapping or list that is still being parsed.
 
-    `bytes_before` is the composer's `anchored_bytes` at the start of the collection.
+    `size` counts the contained values, with aliases expanded. `height` is the number of nesting levels inside
+    the collection. `bytes_before` is the value of `_Composer.anchored_bytes` at the start of the collection.
     """
 
     container: MarkedDict | MarkedList
@@ -123,7 +130,7 @@ class _Anchored:
 
 
 class _Composer:
-    """Turns the events of one document into marked data."""
+    """Builds dicts and lists with line numbers from the parser events of one YAML document."""
 
     def __init__(self, source: Source, characters: int) -> None:
         self.source = source
@@ -133,9 +140,11 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
-        self.anchor_depth = 0  # Nested anchors may share a name, so `open_anchors` cannot give the depth.
+        # The nesting depth of anchors needs its own counter, because nested anchors may have the same name.
+        self.anchor_depth = 0
         self.count = 0
-        self.anchored_bytes = 0  # Only the text inside anchors is measured, because only it can be repeated.
+        # Only text inside YAML anchors is counted, because aliases cannot repeat any other text.
+        self.anchored_bytes = 0
         self.repeated_bytes = 0
         self.documents = 0
         self.place = source.place
@@ -170,7 +179,11 @@ class _Composer:
             )
 
     def _check_repeated_values(self, _: yaml.Event) -> None:
-        """Refuse too many repeated values. This check runs last, so that a MAX_NODES error comes first."""
+        """Reject the document if its aliases repeat too many values.
+
+        This check runs at the end of the document, so that the error for exceeding MAX_NODES takes
+        precedence.
+        """
         if self.first_excess is not None:
             message = (
                 f"the file's aliases expand to more than {self.max_repeated_values:,} values, which is the "
@@ -273,9 +286,9 @@ class _Composer:
         if value is None:
             self._error("a key is empty", "write a name before the colon")
             return _DROPPED
-        found = trap(event.value) if isinstance(value, bool) else None
-        if found:
-            self._error(*found)
+        ambiguity = trap(event.value) if isinstance(value, bool) else None
+        if ambiguity:
+            self._error(*ambiguity)
         if isinstance(value, float):
             self._error(
                 f"YAML reads the key {event.value} as a number", f'put the key in quotes: "{event.value}"'
@@ -283,26 +296,29 @@ class _Composer:
         return value if isinstance(value, str) else event.value
 
     def _resolve(self, event: yaml.ScalarEvent) -> Any:
-        """The value of a scalar: a text, an int, a float, a boolean or None; never anything else."""
+        """Convert a YAML scalar to a string, an int, a float, a boolean or None."""
         text: str = event.value
         if event.tag is None:
             if not event.implicit[0] or (text[:1].isalpha() and text.casefold() not in _WORDS):
-                return text  # in quotes, or a word
+                return text  # A quoted value or an ordinary word is always a string.
         else:
             self._tag(event.tag, ("str", "int", "float", "null"))
             if event.tag in ("!", f"{_TAG}str"):
                 return text
         if text in _SAID_ALIKE:
             return _SAID_ALIKE[text]
-        found = trap(text)
-        if found:
-            message, remedy = found
+        ambiguity = trap(text)
+        if ambiguity:
+            message, remedy = ambiguity
             self._error(message, self._instead(text) or remedy)
             return text
         return _plain(text)
 
     def _instead(self, text: str) -> str:
-        """What to write for an ambiguous scalar where its key implies the type; else ''."""
+        """Suggest a replacement for an ambiguous YAML value whose key expects a boolean or a rate.
+
+        Return '' for any other key.
+        """
         path = self._path()
         if _BOOLEAN.fullmatch(text) and path and path[-1] in BOOLEAN_KEYS:
             return f"write {'true' if text.lower() in ('yes', 'on') else 'false'}"
@@ -354,10 +370,10 @@ class _Composer:
         frame.key = _NO_KEY
 
     def _merge(self, container: MarkedDict, frame: _Frame) -> None:
-        """YAML's merge key: adds keys that the mapping lacks from the one merged in."""
+        """Apply the YAML merge key '<<' by copying missing keys from the merged mappings to `container`."""
         for merged in frame.merges:
-            for other in merged if isinstance(merged, MarkedList) else [merged]:
-                if not isinstance(other, MarkedDict):
+            for mapping in merged if isinstance(merged, MarkedList) else [merged]:
+                if not isinstance(mapping, MarkedDict):
                     self.source.error(
                         container.place.line,
                         frame.path,
@@ -368,13 +384,13 @@ class _Composer:
                         ),
                     )
                     continue
-                for key, value in other.items():
+                for key, value in mapping.items():
                     if key not in container:
-                        container.put(key, value, other.places[key])
+                        container.put(key, value, mapping.places[key])
 
 
 def _plain(text: str) -> Any:
-    """The value of an unquoted, unambiguous scalar. Numbers too long for any key stay texts."""
+    """Convert an unquoted, unambiguous scalar to its value. An excessively long number stays a string."""
     if _NULL.fullmatch(text):
         return None
     if _INT.fullmatch(text):
@@ -389,7 +405,10 @@ def _plain(text: str) -> Any:
 
 
 def read_yaml(text: str, file: str) -> Source:
-    """Marked data of a YAML text; `data` is None where it could not be read; a finding says why."""
+    """Parse YAML text into data with line numbers.
+
+    If parsing fails, the result's `data` is None and its `findings` contain the error.
+    """
     source = Source(Place(file))
     composer = _Composer(source, len(text))
     try:

@@ -1,8 +1,8 @@
-"""Import of other programs' graphs as topologies.
+"""Imports graphs from other programs as topologies.
 
-`reading` recognizes the format, a file for each format reads it into an `AttributedGraph`, and `conversion`
-makes a topology of that. Features of single formats (hosts, interfaces of links, segments with many nodes)
-become `kind`, ports and hyperedges there.
+The `reading` module detects the file format. Each format has a reader that produces an `AttributedGraph`, and
+the `conversion` module turns that graph into a topology. The readers mark hosts with the attribute `kind`,
+store interface names as ports, and store links between many nodes as hyperedges.
 """
 
 from __future__ import annotations

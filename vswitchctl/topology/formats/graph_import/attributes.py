@@ -1,4 +1,4 @@
-"""Converts attributes of another program's nodes and links to those of a topology."""
+"""Converts the attributes of imported nodes and links to topology keys."""
 
 from __future__ import annotations
 
@@ -18,69 +18,79 @@ from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")
-"""Attributes, in small letters, with the displayed text of a node or a link."""
+"""The lowercase names of the attributes that may hold the display label of a node or a link."""
 
 _SILENT: Final = frozenset((*LABELS, *WEIGHTS, "id", "key", "source", "target"))
-"""Attributes that are used, and so not reported as left out."""
+"""The import uses these attributes, so it does not report them as ignored."""
 
 _REQUIRED: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "network"}
-"""Required key of each kind. Other programs use such words, too."""
+"""Maps a node kind to the key that vswitchctl requires for that kind.
+
+The kind alone does not identify a vswitchctl node, because other programs also use kinds such as 'vm'.
+"""
 
 
 def is_own(attributes: MarkedDict) -> bool:
-    """Whether a node is one of vswitchctl: it has a kind, with the keys that this requires."""
+    """Check whether a node is in vswitchctl's format, with a valid kind and the kind's required key."""
     kind = attributes.get("kind")
     return isinstance(kind, str) and kind in NODE_KINDS and _REQUIRED.get(kind, "kind") in attributes
 
 
 def label_of(attributes: MarkedDict, keys: Sequence[str] = LABELS) -> str:
-    """The displayed text, on one line and without control characters; '' where there is none."""
+    """Return the display label as one line without control characters, or '' if there is no label."""
     lowered = {key.lower(): value for key, value in attributes.items()}
     return next(filter(None, (plain(lowered.get(key)) for key in keys)), "")
 
 
 def plain(value: Any) -> str:
-    """A value as text on one line, without control characters; '' for other types."""
+    """Convert a string or number to one line without control characters. Return '' for other types."""
     if not isinstance(value, str | int | float) or isinstance(value, bool):
         return ""
     text = str(value)
-    if text.lstrip()[:6].lower() == "<html>":  # yEd's labels with several fonts
+    if text.lstrip()[:6].lower() == "<html>":  # yEd writes a label as HTML if the label uses several fonts.
         text = html.unescape(re.sub(r"<[^<>]*>", " ", text))
     return "".join(letter for letter in " ".join(text.split()) if letter.isprintable())
 
 
 def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
-    """The keys of a node's kind; for a node of another program a kind and its description."""
+    """Return the topology keys of an imported node.
+
+    A node in vswitchctl's format keeps all keys that are valid for its kind. Any other node becomes a
+    namespace or a bridge, and keeps only its description.
+    """
     node = MarkedDict(attributes.place)
-    own = is_own(attributes)
-    host = not own and says_host(attributes)
-    if own:
+    is_native = is_own(attributes)
+    is_host = not is_native and says_host(attributes)
+    if is_native:
         kind = attributes["kind"]
-        known = {
+        valid_keys = {
             "name",
             *NODE_KINDS[kind].model_fields,
             *((*SHORT, "interface") if kind == "namespace" else ()),
         }
     else:
-        known = {"description"}
-        node.put("kind", "namespace" if host else "bridge", attributes.place)
+        valid_keys = {"description"}
+        node.put("kind", "namespace" if is_host else "bridge", attributes.place)
     for key, value in attributes.items():
-        if key in known:
-            node.put(key, value if own else plain(value), attributes.places[key])
-        elif key.lower() not in _SILENT and not (host and key.lower() in ROLE_KEYS):
+        if key in valid_keys:
+            node.put(key, value if is_native else plain(value), attributes.places[key])
+        elif key.lower() not in _SILENT and not (is_host and key.lower() in ROLE_KEYS):
             notes.attribute(key)
     return node
 
 
 def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge]:
-    """Each link with its weight as cost, its label as description. own: keep a topology's keys, too."""
+    """Return the edges with each weight converted to a cost and each label to a description.
+
+    If `own` is true, the graph contains vswitchctl nodes, and link keys such as `kind` are also preserved.
+    """
     edges = list(edges)
-    known = {"description", NETWORK, *((ORDER, "interface", "kind", "port") if own else ())}
-    found = []
+    valid_keys = {"description", NETWORK, *((ORDER, "interface", "kind", "port") if own else ())}
+    converted_edges = []
     for edge, weight in zip(edges, weights([edge.attributes for edge in edges], notes), strict=True):
         link = MarkedDict(edge.attributes.place)
         for key, value in edge.attributes.items():
-            if key in known:
+            if key in valid_keys:
                 link.put(key, value if own else plain(value), edge.attributes.places[key])
             elif key.lower() not in _SILENT and key != "ends":
                 notes.attribute(key)
@@ -88,12 +98,16 @@ def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge
         if label and not link.get("description"):
             link.put("description", label, edge.attributes.place)
         link.put("cost", weight, edge.attributes.place)
-        found.append(edge._replace(attributes=link, ports=_ports(edge)))
-    return found
+        converted_edges.append(edge._replace(attributes=link, ports=_ports(edge)))
+    return converted_edges
 
 
 def _ports(edge: Edge) -> tuple[str, str]:
-    """The ports of the edge, else the interfaces in the 'ends' of a saved topology."""
+    """Return the interface names at the source and the target of an edge.
+
+    An exported topology stores the names in the attribute 'ends'. If that attribute is missing or invalid,
+    return the edge's ports.
+    """
     ends = edge.attributes.get("ends")
     if isinstance(ends, str):
         try:

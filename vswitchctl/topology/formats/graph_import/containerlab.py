@@ -10,14 +10,14 @@ from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList
 
 _HOSTS: Final = ("linux", "host", "ext-container", "k8s-kind", "generic_vm")
-"""Kinds that are containers or machines of users; the others are bridges, switches and routers."""
+"""These containerlab node kinds are end hosts. All other kinds are bridges, switches or routers."""
 
 _OUTSIDE: Final = ("host", "mgmt-net", "macvlan")
-"""Names in place of a node, in the short form of a link that leads out of the lab."""
+"""In containerlab's short link syntax, these reserved node names refer to something outside the lab."""
 
 
 def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
-    """Hosts and bridges, and links with the names of their interfaces."""
+    """Convert a containerlab topology to a graph of hosts and bridges, preserving interface names."""
     lab = data["topology"]
     graph = AttributedGraph(MarkedDict(data.place))
     if isinstance(data.get("name"), str):
@@ -46,7 +46,7 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
 
 
 def _kind(settings: MarkedDict, lab: MarkedDict) -> str:
-    """The kind of a node: its own, its group's, or the default."""
+    """Return the kind of a node, falling back to the kind of its group and then to the lab's default."""
     groups, defaults = lab.get("groups"), lab.get("defaults")
     group = groups.get(str(settings.get("group"))) if isinstance(groups, MarkedDict) else None
     parts = (part for part in (settings, group, defaults) if isinstance(part, MarkedDict))
@@ -55,13 +55,16 @@ def _kind(settings: MarkedDict, lab: MarkedDict) -> str:
 
 
 def _ends(link: Any) -> Iterator[tuple[str, str]]:
-    """Node and interface of each end, in the short form ('r1:eth1') and the long one."""
+    """Yield the node name and the interface name of each endpoint of a link.
+
+    An endpoint is either a string such as 'r1:eth1' or a mapping.
+    """
     if not isinstance(link, MarkedDict):
         return
-    several = link.get("endpoints")
-    for end in several if isinstance(several, MarkedList) else [link.get("endpoint")]:
-        if isinstance(end, MarkedDict) and "node" in end:
-            yield str(end["node"]), str(end.get("interface", ""))
-        elif isinstance(end, str):
-            node, _, interface = end.partition(":")
+    endpoints = link.get("endpoints")
+    for endpoint in endpoints if isinstance(endpoints, MarkedList) else [link.get("endpoint")]:
+        if isinstance(endpoint, MarkedDict) and "node" in endpoint:
+            yield str(endpoint["node"]), str(endpoint.get("interface", ""))
+        elif isinstance(endpoint, str):
+            node, _, interface = endpoint.partition(":")
             yield node, interface

@@ -1,4 +1,4 @@
-"""Converts a graph of any program to a topology."""
+"""Converts a graph from another program to a topology."""
 
 from __future__ import annotations
 
@@ -29,49 +29,59 @@ from vswitchctl.topology.validate import assemble
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    """notes: a line for each cause by which it differs from the file."""
+    """The result of an import. `notes` describes how the topology differs from the imported file."""
 
     document: Document
     notes: tuple[str, ...]
 
 
 def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Imported:
-    """The topology of a graph of any program. name: of the topology; tenant: of its hosts."""
+    """Read another program's graph file and convert the graph to a topology.
+
+    `name` sets the name of the topology. `tenant` is the tenant that owns the imported end hosts.
+    """
     source, notes = Source(place_of_file(path)), Notes()
     graph = read_graph(path, source, notes)
     if graph is not None and apply_defaults(graph, source):
-        own = convert(graph, tenant, notes)
-        graph.attributes = _about(graph.attributes, own, name, notes)
+        has_native_nodes = convert(graph, tenant, notes)
+        graph.attributes = _about(graph.attributes, has_native_nodes, name, notes)
         source.data = topology_data(graph, source)
     return Imported(assemble(source), notes.lines())
 
 
 def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
-    """Reduce a graph to vswitchctl's attributes. Returns whether it had some of them before."""
+    """Convert the graph's nodes and edges to vswitchctl's format in place.
+
+    Return whether any node was already in that format.
+    """
     plain_edges(graph, notes)
-    own = {identifier for identifier, attributes in graph.vertices.items() if is_own(attributes)}
-    graph.edges = link_attributes(graph.edges, bool(own), notes)
+    native_nodes = {identifier for identifier, attributes in graph.vertices.items() if is_own(attributes)}
+    graph.edges = link_attributes(graph.edges, bool(native_nodes), notes)
     labels = {identifier: label_of(attributes) for identifier, attributes in graph.vertices.items()}
     for identifier, attributes in graph.vertices.items():
         graph.vertices[identifier] = node_attributes(attributes, notes)
     merge_parallel(graph, notes)
     without_direct_hosts(graph, labels, notes)
-    rename(graph, labels, own, notes)
+    rename(graph, labels, native_nodes, notes)
     give_interfaces(graph, tenant)
-    return bool(own)
+    return bool(native_nodes)
 
 
 def _about(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
-    """Attributes of the graph: all sections of a topology where it is one, else its description."""
-    about = MarkedDict(attributes.place)
+    """Return the graph attributes that become top-level keys of the topology.
+
+    If `own` is true, the graph contains vswitchctl nodes, and all topology sections are preserved. Otherwise
+    the result has only the name and the description.
+    """
+    top_level_keys = MarkedDict(attributes.place)
     for key, value in attributes.items():
         if key.lower() in ("name", "label"):
             continue
         if key in (SECTIONS if own else ("description",)):
-            about.put(key, value, attributes.places[key])
+            top_level_keys.put(key, value, attributes.places[key])
         else:
             notes.attribute(key)
-    called = name or as_name(label_of(attributes, ("name", "label")))
-    if called:
-        about.put("name", called, attributes.place)
-    return about
+    topology_name = name or as_name(label_of(attributes, ("name", "label")))
+    if topology_name:
+        top_level_keys.put("name", topology_name, attributes.place)
+    return top_level_keys

@@ -1,4 +1,4 @@
-"""Link costs from other programs' costs, weights and speeds."""
+"""Derives link costs from the costs, weights or link speeds in an imported graph."""
 
 from __future__ import annotations
 
@@ -13,14 +13,18 @@ COST_MAX: Final = 65535
 """Maximum cost of a link."""
 
 WEIGHTS: Final = ("cost", "weight", "metric")
-"""Attributes with a weight; the first one that any link has is used."""
+"""These attributes may hold a link's weight. The import uses the first attribute that any link has."""
 
 _SPEED: Final = "linkspeedraw"
-"""Bits per second, in the files of the Internet Topology Zoo."""
+"""In Internet Topology Zoo files, this attribute holds the link speed in bits per second."""
 
 
 def weights(edges: Sequence[MarkedDict], notes: Notes) -> list[float]:
-    """The relative weight of each link: its weight, else by its speed, else 1."""
+    """Return the relative weight of each link.
+
+    If no link has a weight attribute, the weights are derived from the link speeds. If a speed is missing as
+    well, every link has the weight 1.
+    """
     lowered = [{key.lower(): value for key, value in edge.items()} for edge in edges]
     for key in WEIGHTS:
         if any(key in edge for edge in lowered):
@@ -48,7 +52,7 @@ def _weight(value: Any, notes: Notes) -> float:
 
 
 def _number(value: Any) -> float:
-    """A finite number above 0; 0 for anything else."""
+    """Convert the value to a finite positive number, or return 0 if that is not possible."""
     try:
         number = float(value)
     except (TypeError, ValueError, OverflowError):
@@ -57,7 +61,7 @@ def _number(value: Any) -> float:
 
 
 def whole_costs(weights: Sequence[float], notes: Notes) -> list[int]:
-    """Whole costs from 1, in the proportions of the weights."""
+    """Scale the weights to integer costs from 1 to COST_MAX, roughly preserving their ratios."""
     low, high = min(weights, default=1.0), max(weights, default=1.0)
     factor = 1.0
     if low == high:
@@ -65,7 +69,8 @@ def whole_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     if high > COST_MAX:
         factor = COST_MAX / high
     else:
-        # From ten on, rounding changes a cost by less than a twentieth.
+        # Scaling stops when the smallest cost reaches 10, because rounding then changes a cost by less than
+        # 5%.
         while not _all_whole(weights, factor) and low * factor < 10 and high * factor * 10 <= COST_MAX:
             factor *= 10
     if not _all_whole(weights, 1) or factor != 1:

@@ -1,4 +1,7 @@
-"""Converts links of any graph to a topology's: each joins two nodes, is unique, and never joins two hosts."""
+"""Converts the edges of an imported graph to valid topology links.
+
+A valid link joins exactly two nodes, has no duplicate, and does not join two end hosts directly.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,11 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 
 
 def plain_edges(graph: AttributedGraph, notes: Notes) -> None:
-    """Remove boxes, hyperedges and loops; a hyperedge with many nodes becomes a bridge that joins them."""
+    """Simplify the graph so that every edge joins two different nodes.
+
+    Self-loops and unlinked group boxes are ignored. A hyperedge with more than two nodes becomes a bridge
+    that joins the nodes.
+    """
     ends = {end for edge in graph.edges for end in (edge.source, edge.target)}
     ends.update(end for edge in graph.hyperedges for end, _ in edge.ends)
     for identifier, attributes in graph.boxes.items():
@@ -52,8 +59,8 @@ def _join(graph: AttributedGraph, segment: Hyperedge, name: str, notes: Notes) -
             "ignored 1 link with only one endpoint", "ignored {count} links with only one endpoint", len(ends)
         )
     elif len(ends) == 2:
-        (a, port), (b, other) = ends
-        graph.edges.append(Edge(a, b, segment.attributes, (port, other)))
+        (a, port), (b, peer_port) = ends
+        graph.edges.append(Edge(a, b, segment.attributes, (port, peer_port)))
     else:
         notes.add(
             "replaced 1 link with a bridge, because a link cannot join more than two nodes",
@@ -63,16 +70,16 @@ def _join(graph: AttributedGraph, segment: Hyperedge, name: str, notes: Notes) -
             ),
         )
         place = segment.attributes.place
-        middle = MarkedDict(place)
-        middle.put("label", segment.attributes.get("label") or name, place)
-        graph.vertices.put(f"segment {name}", middle, place)
+        bridge = MarkedDict(place)
+        bridge.put("label", segment.attributes.get("label") or name, place)
+        graph.vertices.put(f"segment {name}", bridge, place)
         attributes = segment.attributes.without("label")
         for end, port in ends:
             graph.edges.append(Edge(end, f"segment {name}", attributes, (port, "")))
 
 
 def without_direct_hosts(graph: AttributedGraph, labels: dict[str, str], notes: Notes) -> None:
-    """Put a bridge into each link between two hosts: an interface needs one."""
+    """Insert a bridge into each link between two end hosts, because interfaces must attach to bridges."""
     edges = []
     for edge in graph.edges:
         a, b = edge.source, edge.target
@@ -83,32 +90,37 @@ def without_direct_hosts(graph: AttributedGraph, labels: dict[str, str], notes: 
             "added a bridge between two hosts that were linked directly",
             "inserted one bridge into each of the {count} direct links between hosts",
         )
-        place, middle = edge.attributes.place, f"link {len(edges)}"
-        graph.vertices.put(middle, mark({"kind": "bridge"}, place), place)
-        labels[middle] = f"{labels.get(a) or a}-{labels.get(b) or b}"
-        edges.append(edge._replace(target=middle, ports=(edge.ports[0], "")))
-        edges.append(Edge(b, middle, mark({}, place), (edge.ports[1], "")))
+        place, bridge_id = edge.attributes.place, f"link {len(edges)}"
+        graph.vertices.put(bridge_id, mark({"kind": "bridge"}, place), place)
+        labels[bridge_id] = f"{labels.get(a) or a}-{labels.get(b) or b}"
+        edges.append(edge._replace(target=bridge_id, ports=(edge.ports[0], "")))
+        edges.append(Edge(b, bridge_id, mark({}, place), (edge.ports[1], "")))
     graph.edges = edges
 
 
 def merge_parallel(graph: AttributedGraph, notes: Notes) -> None:
-    """Keep the cheapest of parallel links. An interface that a link names is an end of its own."""
-    kept: dict[object, Edge] = {}
+    """Keep only the lowest-cost link between each pair of nodes, and convert the costs to integers.
+
+    Links to different interfaces of an endpoint are not merged.
+    """
+    cheapest_edges: dict[object, Edge] = {}
     for edge in graph.edges:
         ends = zip((edge.source, edge.target), edge.ports, strict=True)
-        apart = frozenset((end, port if is_endpoint(graph.vertices[end]) else "") for end, port in ends)
-        key = apart, str(edge.attributes.get("interface"))
-        if edge.attributes["cost"] < kept.setdefault(key, edge).attributes["cost"]:
-            kept[key] = edge
+        attachment_points = frozenset(
+            (end, port if is_endpoint(graph.vertices[end]) else "") for end, port in ends
+        )
+        key = attachment_points, str(edge.attributes.get("interface"))
+        if edge.attributes["cost"] < cheapest_edges.setdefault(key, edge).attributes["cost"]:
+            cheapest_edges[key] = edge
     notes.add(
         "ignored 1 parallel link, and used only the link with the lowest cost between each pair of nodes",
         (
             "ignored {count} parallel links, and used only the link with the lowest cost between each pair "
             "of nodes"
         ),
-        len(graph.edges) - len(kept),
+        len(graph.edges) - len(cheapest_edges),
     )
-    graph.edges = list(kept.values())
+    graph.edges = list(cheapest_edges.values())
     for edge, cost in zip(
         graph.edges, whole_costs([edge.attributes["cost"] for edge in graph.edges], notes), strict=True
     ):

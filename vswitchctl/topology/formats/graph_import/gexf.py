@@ -1,4 +1,7 @@
-"""Reads GEXF, the format of Gephi (https://gexf.net/schema.html), without entities."""
+"""Reads GEXF, the graph format of Gephi (https://gexf.net/schema.html).
+
+Files that define XML entities are rejected.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +57,6 @@ class _Reader(XmlReader):
 
 
 def read_gexf(text: str, source: Source) -> AttributedGraph | None:
-    """The graph in a GEXF text. None, with a finding, where there is none."""
+    """Parse GEXF text into a graph. If the text is invalid, add an error to `source` and return None."""
     reader = _Reader(source)
     return reader.graph if reader.read(text) else None

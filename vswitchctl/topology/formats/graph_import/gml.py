@@ -1,4 +1,4 @@
-"""Reads GML, by networkx."""
+"""Reads GML (Graph Modelling Language) files with the parser of networkx."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, Source, mark, sh
 
 
 def read_gml(text: str, source: Source) -> AttributedGraph | None:
-    """The graph in a GML text. None, with a finding, where there is none."""
-    # networkx refuses parallel edges unless the graph declares itself a multigraph, as few programs do.
-    several = re.sub(r"\bgraph\s*\[", r"\g<0> multigraph 1 ", text, count=1)
+    """Parse GML text into a graph. If the text is invalid, add an error to `source` and return None."""
+    # networkx rejects parallel edges unless the file declares a multigraph. Few programs write that
+    # declaration, so it is inserted here.
+    multigraph_text = re.sub(r"\bgraph\s*\[", r"\g<0> multigraph 1 ", text, count=1)
     try:
-        graph = nx.parse_gml(several.splitlines(), label=None)
+        graph = nx.parse_gml(multigraph_text.splitlines(), label=None)
         return _attributed(graph, source)
     except (nx.NetworkXError, ValueError) as error:
         source.error(
@@ -37,15 +38,15 @@ def read_gml(text: str, source: Source) -> AttributedGraph | None:
 
 
 def _attributed(graph: nx.Graph, source: Source) -> AttributedGraph:
-    found = AttributedGraph(_marked(graph.graph, source), directed=graph.is_directed())
+    converted = AttributedGraph(_marked(graph.graph, source), directed=graph.is_directed())
     for vertex, data in graph.nodes(data=True):
         attributes = _marked(data, source)
-        if data.get("isGroup") == 1:  # of yEd
-            found.boxes[str(vertex)] = attributes
+        if data.get("isGroup") == 1:  # yEd marks its group boxes with the attribute 'isGroup'.
+            converted.boxes[str(vertex)] = attributes
         else:
-            found.vertices.put(str(vertex), attributes, source.place)
-    found.edges = [Edge(str(a), str(b), _marked(data, source)) for a, b, data in graph.edges(data=True)]
-    return found
+            converted.vertices.put(str(vertex), attributes, source.place)
+    converted.edges = [Edge(str(a), str(b), _marked(data, source)) for a, b, data in graph.edges(data=True)]
+    return converted
 
 
 def _marked(data: Mapping[str, Any], source: Source) -> MarkedDict:

@@ -1,4 +1,4 @@
-"""Finds the hosts of a drawing, and adds the interfaces and networks that it lacks."""
+"""Finds the end hosts in an imported graph, and adds their missing interfaces and networks."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _HOSTS: Final = frozenset(
     ("host", "end-host", "server", "client", "pc", "computer", "workstation", "laptop", "endpoint", "vm")
 )
 NETWORK: Final = "access network"
-"""Attribute by which readers name the network of a link's hosts."""
+"""A file reader sets this edge attribute to name the network that the hosts on the link belong to."""
 
 _ENDPOINTS: Final = ("namespace", "tun", "vm")
 
 
 def says_host(attributes: MarkedDict) -> bool:
-    """Whether a node of another program is a host, by its role."""
+    """Check whether an attribute such as 'role' or 'type' identifies an imported node as an end host."""
     roles = (str(value).strip().lower() for key, value in attributes.items() if key.lower() in ROLE_KEYS)
     return any(role in _HOSTS for role in roles)
 
@@ -33,30 +33,31 @@ def is_endpoint(node: MarkedDict) -> bool:
 
 
 def give_interfaces(graph: AttributedGraph, tenant: str) -> None:
-    """Add an interface for each link of a namespace that declares none, in one network per bridged part.
+    """Create one interface per link for each namespace that declares no interfaces.
 
-    It is named after the edge's port, else eth1, eth2, ... in order.
+    Interfaces on connected bridges share a network. An interface is named after the port of its edge, or
+    eth1, eth2 and so on if the edge has no port.
     """
-    bare = {name for name, node in graph.vertices.items() if _is_bare(node)}
-    for name in bare:
+    without_interfaces = {name for name, node in graph.vertices.items() if _is_bare(node)}
+    for name in without_interfaces:
         node = graph.vertices[name]
         if "tenant" not in node:
             node.put("tenant", tenant, node.place)
     ports = [list(edge.ports) for edge in graph.edges]
     links: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
     for number, edge in enumerate(graph.edges):
-        for at, end in enumerate((edge.source, edge.target)):
-            links[end].append((number, at))
+        for side, end in enumerate((edge.source, edge.target)):
+            links[end].append((number, side))
     networks = _Networks(graph)
     for name, node in graph.vertices.items():
-        if name not in bare or not links[name]:
+        if name not in without_interfaces or not links[name]:
             continue
         names, interfaces = DeviceNames(), MarkedDict(node.place)
-        for number, at in links[name]:
+        for number, side in links[name]:
             edge = graph.edges[number]
-            port = names.give(IFNAME_MAX, ports[number][at], f"eth{len(interfaces) + 1}")
-            ports[number][at] = port
-            network = networks.of(str(node["tenant"]), edge.source if at else edge.target, edge)
+            port = names.give(IFNAME_MAX, ports[number][side], f"eth{len(interfaces) + 1}")
+            ports[number][side] = port
+            network = networks.of(str(node["tenant"]), edge.source if side else edge.target, edge)
             interfaces.put(port, mark({"network": network}, node.place), node.place)
         node.put("interfaces", interfaces, node.place)
     graph.edges = [
@@ -70,23 +71,27 @@ def _is_bare(node: MarkedDict) -> bool:
 
 
 class _Networks:
-    """Names of networks: that of the link, else one for each part of the graph that bridges join."""
+    """Chooses the network name for each generated interface.
+
+    If the link specifies a network, that name is used. Otherwise each group of connected bridges gets one
+    generated name per tenant.
+    """
 
     def __init__(self, graph: AttributedGraph) -> None:
-        joined = nx.Graph()
-        joined.add_nodes_from(name for name, node in graph.vertices.items() if not is_endpoint(node))
-        joined.add_edges_from(
+        bridge_graph = nx.Graph()
+        bridge_graph.add_nodes_from(name for name, node in graph.vertices.items() if not is_endpoint(node))
+        bridge_graph.add_edges_from(
             (edge.source, edge.target)
             for edge in graph.edges
-            if edge.source in joined and edge.target in joined
+            if edge.source in bridge_graph and edge.target in bridge_graph
         )
-        parts = enumerate(nx.connected_components(joined))
-        self._part = {switch: number for number, part in parts for switch in part}
+        components = enumerate(nx.connected_components(bridge_graph))
+        self._part = {switch: number for number, component in components for switch in component}
         self._names: dict[tuple[str, int], str] = {}
 
     def of(self, tenant: str, switch: str, edge: Edge) -> str:
-        said = as_name(str(edge.attributes.get(NETWORK, "")))
+        declared_name = as_name(str(edge.attributes.get(NETWORK, "")))
         number = len(self._names) + 1
-        return said or self._names.setdefault(
+        return declared_name or self._names.setdefault(
             (tenant, self._part.get(switch, 0)), f"lan-{number}" if number > 1 else "lan"
         )

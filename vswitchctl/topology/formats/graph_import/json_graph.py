@@ -1,4 +1,4 @@
-"""Reads graphs in JSON: networkx and D3 (node-link), Cytoscape, vis.js, Graphology and JSON Graph Format."""
+"""Reads the JSON graph formats of networkx, D3, Cytoscape, vis.js and Graphology, and JSON Graph Format."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Plac
 _NODES: Final = ("nodes", "vertices")
 _EDGES: Final = ("links", "edges")
 _WRAPPERS: Final = ("data", "attributes", "metadata", "properties")
-"""Keys of a node or edge below which some programs keep its attributes."""
+"""Some programs nest the attributes of a node or an edge under one of these keys."""
 _IDS: Final = ("id", "key")
 _NAMES: Final = ("name", "label")
 _FORM: Final = ("graph", "elements", "directed", "multigraph")
@@ -20,27 +20,27 @@ _TARGETS: Final = ("target", "to", "dst", "dest", "v")
 
 
 def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
-    """The graph in marked data with nodes and a list of edges. None where these are missing."""
-    whole = _whole(data)
-    if whole is None:
+    """Convert parsed JSON to a graph. Return None if the data lacks the nodes or the list of edges."""
+    container = _whole(data)
+    if container is None:
         return None
-    graph = AttributedGraph(_about(data, whole), directed=whole.get("directed") is True)
-    numbered: list[str] = []
-    for key, node, place in _items(_part(whole, _NODES)):
+    graph = AttributedGraph(_about(data, container), directed=container.get("directed") is True)
+    node_ids: list[str] = []
+    for key, node, place in _items(_part(container, _NODES)):
         attributes = _unwrapped(node, place)
         identifier = key or _text(attributes, _IDS)
         if identifier in graph.vertices:
-            places, path = (graph.vertices.places[identifier], place), ("nodes", len(numbered))
+            places, path = (graph.vertices.places[identifier], place), ("nodes", len(node_ids))
             source.twice(f"node {shown(identifier)}", places, path, "give one of the nodes another ID")
             continue
         if not identifier:
             name = _text(attributes, _NAMES)
-            identifier = name if name and name not in graph.vertices else f"node {len(numbered)}"
-        numbered.append(identifier)
+            identifier = name if name and name not in graph.vertices else f"node {len(node_ids)}"
+        node_ids.append(identifier)
         graph.vertices.put(identifier, attributes, place)
-    for _, edge, place in _items(_part(whole, _EDGES)):
+    for _, edge, place in _items(_part(container, _EDGES)):
         attributes = _unwrapped(edge, place)
-        a, b = (_end(attributes, keys, graph, numbered) for keys in (_SOURCES, _TARGETS))
+        a, b = (_end(attributes, keys, graph, node_ids) for keys in (_SOURCES, _TARGETS))
         if not a or not b:
             remedy = 'write each edge in the form {"source": "web1", "target": "br-a"}'
             source.error(place.line, (), "an edge must have both a 'source' and a 'target'", remedy)
@@ -52,21 +52,27 @@ def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
 
 
 def _whole(data: Any) -> MarkedDict | None:
-    """The mapping with nodes and edges: the document itself, or its 'graph' or 'elements'."""
+    """Return the mapping that holds the nodes and edges, or None if there is no such mapping.
+
+    The mapping is either the document itself or the value of its key 'graph' or 'elements'.
+    """
     if not isinstance(data, MarkedDict):
         return None
-    for inside in (data, data.get("graph"), data.get("elements")):
+    for candidate in (data, data.get("graph"), data.get("elements")):
         if (
-            isinstance(inside, MarkedDict)
-            and _part(inside, _NODES) is not None
-            and _has_ends(_part(inside, _EDGES))
+            isinstance(candidate, MarkedDict)
+            and _part(candidate, _NODES) is not None
+            and _has_ends(_part(candidate, _EDGES))
         ):
-            return inside
+            return candidate
     return None
 
 
 def _has_ends(edges: Any) -> bool:
-    """Whether it is a list of edges with known keys for their two ends; other programs use other keys."""
+    """Check whether `edges` is a list of edges in a supported format.
+
+    The first edge must name its source node with a known key, such as 'source' or 'from'.
+    """
     if not isinstance(edges, MarkedList):
         return False
     return all(any(key in _unwrapped(edge, edges.place) for key in _SOURCES) for edge in edges[:1])
@@ -78,7 +84,7 @@ def _part(whole: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | MarkedList |
 
 
 def _items(part: MarkedDict | MarkedList | None) -> Iterator[tuple[str, Any, Place]]:
-    """Key ('' in a list), value and place of each item."""
+    """Yield the key, value and file position of each item. The key of a list item is ''."""
     if isinstance(part, MarkedDict):
         yield from ((key, value, part.places[key]) for key, value in part.items())
     elif isinstance(part, MarkedList):
@@ -86,18 +92,24 @@ def _items(part: MarkedDict | MarkedList | None) -> Iterator[tuple[str, Any, Pla
 
 
 def _about(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
-    """Attributes of the graph: in 'graph', as in networkx, or beside the lists."""
-    about = MarkedDict(whole.place)
-    inside = data.get("graph")
-    for part in (inside if isinstance(inside, MarkedDict) else about, data):
+    """Return the attributes of the graph itself.
+
+    networkx stores the attributes under the key 'graph'. Other programs store them at the top level.
+    """
+    attributes = MarkedDict(whole.place)
+    nested_attributes = data.get("graph")
+    for part in (nested_attributes if isinstance(nested_attributes, MarkedDict) else attributes, data):
         for key, value in part.items():
-            if key not in (*_NODES, *_EDGES, *_FORM, *about):
-                about.put(key, value, part.places[key])
-    return about
+            if key not in (*_NODES, *_EDGES, *_FORM, *attributes):
+                attributes.put(key, value, part.places[key])
+    return attributes
 
 
 def _unwrapped(item: Any, place: Place) -> MarkedDict:
-    """The attributes of a node or edge, with those one level down. A text alone is an id."""
+    """Return the attributes of a node or edge, including attributes nested under a key such as 'data'.
+
+    An item that is not a mapping is treated as an ID.
+    """
     attributes = MarkedDict(place)
     if not isinstance(item, MarkedDict):
         attributes.put("id", item, place)
@@ -105,7 +117,7 @@ def _unwrapped(item: Any, place: Place) -> MarkedDict:
     wrapped = [item[key] for key in _WRAPPERS if isinstance(item.get(key), MarkedDict)]
     for part in (item, *wrapped):
         for key, value in part.items():
-            if key not in attributes and not any(value is inside for inside in wrapped):
+            if key not in attributes and not any(value is wrapper for wrapper in wrapped):
                 attributes.put(key, value, part.places[key])
     return attributes
 
@@ -117,7 +129,10 @@ def _text(attributes: MarkedDict, keys: tuple[str, ...]) -> str:
 
 
 def _end(attributes: MarkedDict, keys: tuple[str, ...], graph: AttributedGraph, numbered: list[str]) -> str:
-    """The node that an edge names: by id, by its index in the list, or as a whole, as D3 writes it."""
+    """Return the ID of an edge's source or target node.
+
+    An edge can refer to a node by ID, by index in the node list, or by embedding the whole node, as D3 does.
+    """
     value = next((attributes[key] for key in keys if key in attributes), None)
     if isinstance(value, MarkedDict):
         return _text(value, (*_IDS, *_NAMES))

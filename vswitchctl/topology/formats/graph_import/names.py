@@ -1,4 +1,4 @@
-"""Names imported nodes by their displayed labels."""
+"""Derives the names of imported nodes from their display labels."""
 
 from __future__ import annotations
 
@@ -12,31 +12,36 @@ from vswitchctl.topology.loading.marked_data import MarkedDict
 
 
 def rename(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
-    """Name each node by its label, made valid, short and unique; the label itself stays as description.
+    """Give each node a valid, unique name that is derived from its label.
 
-    own: nodes of a topology. These keep a name: the attribute, or an id that no program counted.
-    Valid labels go first, so that none of them gets a number because of an invalid one.
+    If the name differs from the label, the label becomes the node's default description. Labels that are
+    already valid names are assigned first, so that a corrected label cannot take such a name.
+
+    `own` holds the IDs of the nodes that are already in vswitchctl's format. Such a node keeps its 'name'
+    attribute, or else its ID unless the ID was generated automatically.
     """
     names = DeviceNames()
-    wanted = {
+    preferred_names = {
         identifier: _wanted(identifier, labels, own, node) for identifier, node in graph.vertices.items()
     }
-    longest = {
+    max_lengths = {
         identifier: NAME_MAX if is_endpoint(node) else IFNAME_MAX
         for identifier, node in graph.vertices.items()
     }
-    given = {key: text for key, text in wanted.items() if names.take(text, longest[key])}
-    changed = 0
+    assigned_names = {
+        key: text for key, text in preferred_names.items() if names.take(text, max_lengths[key])
+    }
+    renamed_count = 0
     vertices = MarkedDict(graph.vertices.place)
     for identifier, node in graph.vertices.items():
-        text, place = wanted[identifier], graph.vertices.places[identifier]
-        if identifier not in given:
-            given[identifier] = names.give(longest[identifier], text, identifier)
-            changed += 1
+        text, place = preferred_names[identifier], graph.vertices.places[identifier]
+        if identifier not in assigned_names:
+            assigned_names[identifier] = names.give(max_lengths[identifier], text, identifier)
+            renamed_count += 1
         label = labels.get(identifier) or text
-        if label != given[identifier] and not node.get("description"):
+        if label != assigned_names[identifier] and not node.get("description"):
             node.put("description", label, place)
-        vertices.put(given[identifier], node.without("name"), place)
+        vertices.put(assigned_names[identifier], node.without("name"), place)
     notes.add(
         (
             "renamed 1 node with a duplicate name or an invalid device name (the node's description has "
@@ -46,11 +51,12 @@ def rename(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes:
             "renamed {count} nodes with a duplicate name or an invalid device name (the node's description "
             "has the original name)"
         ),
-        changed,
+        renamed_count,
     )
     graph.vertices = vertices
     graph.edges = [
-        edge._replace(source=given[edge.source], target=given[edge.target]) for edge in graph.edges
+        edge._replace(source=assigned_names[edge.source], target=assigned_names[edge.target])
+        for edge in graph.edges
     ]
 
 

@@ -12,14 +12,18 @@ from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place
 
 _HOST_DEVICES: Final = ("linux",)
-"""Devices with role 'host' unless a node says otherwise: netsim/devices/*.yml."""
+"""These netlab device types have the role 'host' by default (see netsim/devices/*.yml in netlab)."""
 
 _SEGMENTS: Final = ("vlans", "vrfs")
-"""Sections with entries that may have links of their own."""
+"""The entries in these sections of a netlab file may define additional links."""
 
 
 def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
-    """Hosts by their role, all others as bridges; links with several nodes as hyperedges."""
+    """Convert a netlab topology to a graph.
+
+    Nodes with the role 'host' become namespaces, and all other nodes become bridges. Links become hyperedges,
+    because a netlab link can join more than two nodes.
+    """
     graph = AttributedGraph(MarkedDict(data.place))
     if isinstance(data.get("name"), str):
         graph.attributes.put("name", data["name"], data.places["name"])
@@ -39,8 +43,8 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
     for link, place in _links(data):
         ends = list(_ends(link, nodes))
         attributes = MarkedDict(place)
-        said = {"cost": deep(link, "ospf.cost"), "label": deep(link, "name"), NETWORK: _vlan(link)}
-        for key, value in said.items():
+        link_settings = {"cost": deep(link, "ospf.cost"), "label": deep(link, "name"), NETWORK: _vlan(link)}
+        for key, value in link_settings.items():
             if value is not None:
                 attributes.put(key, value, place)
         graph.hyperedges.append(Hyperedge(tuple((end, "") for end in ends), attributes))
@@ -51,7 +55,10 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
 
 
 def deep(data: Any, path: str) -> Any:
-    """The value at a path such as 'defaults.device': nested keys, or a single key with the dot."""
+    """Return the value at a dotted path such as 'defaults.device', or None if the path is missing.
+
+    The file may write the path as nested keys or as a single key that contains the dot.
+    """
     if not isinstance(data, MarkedDict):
         return None
     if path in data:
@@ -61,27 +68,30 @@ def deep(data: Any, path: str) -> Any:
 
 
 def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
-    """Name, settings and place of each node: of 'nodes', and of groups that create their members."""
+    """Yield the name, settings and file position of each node.
+
+    The nodes come from the section 'nodes' and from the members of groups with `_auto_create`.
+    """
     nodes = data.get("nodes")
     if isinstance(nodes, MarkedDict):
         for name, node in nodes.items():
             place = nodes.places[name]
             yield name, (node if isinstance(node, MarkedDict) else MarkedDict(place), place)
     for node, place in zip(nodes, nodes.places, strict=True) if isinstance(nodes, MarkedList) else ():
-        listed = node.get("name") if isinstance(node, MarkedDict) else node
+        listed_name = node.get("name") if isinstance(node, MarkedDict) else node
         yield (
-            str(listed),
+            str(listed_name),
             (node.without("name") if isinstance(node, MarkedDict) else MarkedDict(place), place),
         )
     groups = data.get("groups")
     if not isinstance(groups, MarkedDict):
         return
-    known = set(nodes) if isinstance(nodes, MarkedDict) else set(map(str, nodes or ()))
+    node_names = set(nodes) if isinstance(nodes, MarkedDict) else set(map(str, nodes or ()))
     for group in groups:
         if deep(groups, "_auto_create") is True or deep(groups[group], "_auto_create") is True:
             for member in _members(groups[group]):
-                if member not in known and member not in groups:
-                    known.add(member)
+                if member not in node_names and member not in groups:
+                    node_names.add(member)
                     yield member, (MarkedDict(groups.places[group]), groups.places[group])
 
 
@@ -91,7 +101,7 @@ def _members(group: Any) -> list[str]:
 
 
 def _groups_by_node(data: MarkedDict, names: Collection[str]) -> dict[str, list[MarkedDict]]:
-    """Return the groups that each node is a member of, by its name or by a wildcard pattern."""
+    """Return the groups of each node. A group can list its members by name or by wildcard pattern."""
     memberships: dict[str, list[MarkedDict]] = {name: [] for name in names}
     groups = data.get("groups")
     for group in groups.values() if isinstance(groups, MarkedDict) else ():
@@ -106,14 +116,21 @@ def _groups_by_node(data: MarkedDict, names: Collection[str]) -> dict[str, list[
 
 
 def _is_host(settings: list[MarkedDict], data: MarkedDict) -> bool:
-    """Check whether a node is a host, from its settings and its groups. A role overrides a device."""
+    """Check whether the settings of a node and its groups make the node an end host.
+
+    An explicit role overrides the default role of the device type.
+    """
     role = next((part["role"] for part in settings if "role" in part), None)
     device = next((part["device"] for part in settings if "device" in part), deep(data, "defaults.device"))
     return role == "host" if role is not None else device in _HOST_DEVICES
 
 
 def _links(data: MarkedDict) -> Iterator[tuple[Any, Place]]:
-    """All links: of the list, of its parts where it is a mapping, of groups of links, of VLANs and VRFs."""
+    """Yield every link of a netlab file together with its file position.
+
+    The links come from the section 'links', including nested mappings and link groups, and from the VLAN and
+    VRF definitions.
+    """
     yield from _listed(data.get("links"))
     for section in _SEGMENTS:
         entries = data.get(section)
@@ -134,20 +151,26 @@ def _listed(links: Any) -> Iterator[tuple[Any, Place]]:
 
 
 def _vlan(link: Any) -> Any:
-    """The untagged VLAN of a link or one of its interfaces: the network of hosts there."""
+    """Return the access VLAN of a link or of one of its interfaces.
+
+    The access VLAN becomes the network of the hosts on the link.
+    """
     ends = link.values() if isinstance(link, MarkedDict) else ()
     return next(filter(None, (deep(part, "vlan.access") for part in (link, *ends))), None)
 
 
 def _ends(link: Any, nodes: dict[str, Any]) -> Iterator[str]:
-    """Nodes of a link: 'r1-r2', [r1, r2], {r1: ..., r2: ...} or {interfaces: [{node: r1}, ...]}."""
+    """Yield the names of the nodes that a link connects.
+
+    A link has the form 'r1-r2', [r1, r2], {r1: ..., r2: ...} or {interfaces: [{node: r1}, ...]}.
+    """
     if isinstance(link, str):
         yield from [link] if link in nodes else filter(None, link.split("-"))
         return
-    several = link.get("interfaces") if isinstance(link, MarkedDict) else link
-    if isinstance(several, MarkedList):
-        for end in several:
-            name = end.get("node") if isinstance(end, MarkedDict) else end
+    interfaces = link.get("interfaces") if isinstance(link, MarkedDict) else link
+    if isinstance(interfaces, MarkedList):
+        for interface in interfaces:
+            name = interface.get("node") if isinstance(interface, MarkedDict) else interface
             if isinstance(name, str | int):
                 yield str(name)
     elif isinstance(link, MarkedDict):

@@ -1,4 +1,4 @@
-"""Notes on what an import leaves out or adds: a line for each cause, with its count."""
+"""Collects notes for the user about what an import ignored, added or changed."""
 
 from __future__ import annotations
 
@@ -9,23 +9,26 @@ from vswitchctl.topology.formats.foreign_attributes import DRAWING, is_column
 from vswitchctl.topology.loading.marked_data import shown
 
 _LISTED: Final = 8
-"""Maximum number of attributes that a line names."""
+"""The maximum number of names in the note about ignored attributes."""
 
 
 class Notes:
-    """Counts how often each note applies."""
+    """Collects the notes of an import, and merges repeated notes into one line with a count."""
 
     def __init__(self) -> None:
         self._causes: Counter[tuple[str, str]] = Counter()
         self._attributes: dict[str, None] = {}
 
     def add(self, singular: str, plural: str, count: int = 1) -> None:
-        """Count a note. In the plural sentence, '{count}' stands for the total."""
+        """Record `count` occurrences of a note. In `plural`, '{count}' is replaced with the total."""
         if count:
             self._causes[singular, plural] += count
 
     def attribute(self, key: str) -> None:
-        """Count an attribute that is left out, except those of a drawing."""
+        """Record that the import ignored an attribute.
+
+        Drawing attributes, such as colours, are not recorded.
+        """
         if key not in DRAWING and not is_column(key):
             self._attributes[key] = None
 
@@ -35,8 +38,10 @@ class Notes:
             for (singular, plural), count in self._causes.items()
         ]
         if self._attributes:
-            named = ", ".join(shown(key, quoted=False) for key in list(self._attributes)[:_LISTED])
-            more = len(self._attributes) - _LISTED
+            names_text = ", ".join(shown(key, quoted=False) for key in list(self._attributes)[:_LISTED])
+            unlisted_count = len(self._attributes) - _LISTED
             count = f"{len(self._attributes)} attribute{'' if len(self._attributes) == 1 else 's'}"
-            lines.append(f"ignored {count}: {named}{f' and {more} more' if more > 0 else ''}")
+            lines.append(
+                f"ignored {count}: {names_text}{f' and {unlisted_count} more' if unlisted_count > 0 else ''}"
+            )
         return tuple(lines)

@@ -1,4 +1,4 @@
-"""Reads a graph file of any supported program, and recognizes its format."""
+"""Detects the format of a graph file, and reads the file with the matching reader."""
 
 from __future__ import annotations
 
@@ -29,16 +29,22 @@ from vswitchctl.topology.loading.marked_data import (
 )
 
 _GML: Final = re.compile(r"(?:^|\s)graph\s*\[")
-"""Only GML matches: YAML and JSON put a colon between."""
+"""Matches 'graph [' in a GML file. YAML and JSON do not match, because they have a colon after a key."""
 
 _NO_NUMBER: Final = re.compile(r'("(?:[^"\\]|\\.)*")|-?\b(?:NaN|Infinity)\b')
-"""Numbers that Python writes and JSON lacks; texts are kept."""
+"""Matches NaN and Infinity, which Python writes although they are not valid JSON.
+
+The first group captures quoted strings, so that a substitution can leave the strings unchanged.
+"""
 
 _READ: Final = "use a GraphML, GML, GEXF, node-link JSON, containerlab or netlab file"
 
 
 def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | None:
-    """The graph in a file, whatever its name. None, with a finding, where its format is unknown."""
+    """Read a graph file, detecting the format from the content instead of the file name.
+
+    If the file cannot be read or has an unknown format, add an error to `source` and return None.
+    """
     try:
         raw = read_bytes(path)
         if recognized(raw) == "graphml":
@@ -58,19 +64,22 @@ def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | No
 
 
 def _decoded(raw: bytes, source: Source, notes: Notes) -> str:
-    """UTF-8 text, or ISO-8859-1 for old programs' GML. Raises Unreadable, with a finding, for all else."""
+    """Decode a file as UTF-8, falling back to ISO-8859-1 for GML files from old programs.
+
+    If the file cannot be decoded, add an error to `source` and raise Unreadable.
+    """
     try:
         return decode(raw, source)
     except Unreadable:
-        old = raw.decode("latin-1")
-        if len(raw) > MAX_BYTES or not _GML.search(old):
+        latin1_text = raw.decode("latin-1")
+        if len(raw) > MAX_BYTES or not _GML.search(latin1_text):
             raise
         source.findings.clear()
         notes.add(
             "read 1 file as ISO-8859-1, because the content is not valid UTF-8",
             "read {count} files as ISO-8859-1, because the content is not valid UTF-8",
         )
-        return old
+        return latin1_text
 
 
 def _of_xml(text: str, source: Source) -> AttributedGraph | None:
@@ -80,11 +89,14 @@ def _of_xml(text: str, source: Source) -> AttributedGraph | None:
 
 def _of_data(text: str, is_json: bool, source: Source, notes: Notes) -> AttributedGraph | None:
     if is_json and re.search("NaN|Infinity", text):
-        text = _NO_NUMBER.sub(lambda found: found.group(1) or "null", text)
-    read = (read_json if is_json else read_yaml)(text, source.place.file)
-    data: Any = read.data
-    # Texts that YAML 1.1 would read as another type stay texts; other errors are errors in any program.
-    source.findings += [found for found in read.findings if data is None or "appears twice" in found.message]
+        text = _NO_NUMBER.sub(lambda match: match.group(1) or "null", text)
+    parsed = (read_json if is_json else read_yaml)(text, source.place.file)
+    data: Any = parsed.data
+    # The import reports only parse failures and duplicate keys, which are errors in any program. Ambiguous
+    # YAML values, such as an unquoted 'yes', are accepted as strings.
+    source.findings += [
+        finding for finding in parsed.findings if data is None or "appears twice" in finding.message
+    ]
     if data is None or source.findings:
         return None
     program = program_of(data)
@@ -97,9 +109,11 @@ def _of_data(text: str, is_json: bool, source: Source, notes: Notes) -> Attribut
         return None
     graph = read_json_graph(data, source)
     if graph is None and not source.findings:
-        ours = isinstance(data, MarkedDict) and isinstance(data.get("nodes"), MarkedDict)
-        what = (
-            "the file is already a vswitchctl topology" if ours else "the file is not in a known graph format"
+        is_topology = isinstance(data, MarkedDict) and isinstance(data.get("nodes"), MarkedDict)
+        message = (
+            "the file is already a vswitchctl topology"
+            if is_topology
+            else "the file is not in a known graph format"
         )
-        source.error(0, (), what, _READ)
+        source.error(0, (), message, _READ)
     return graph
