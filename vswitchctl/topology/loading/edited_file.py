@@ -1,6 +1,7 @@
-"""Reads a YAML file again after an edit: of its ACLs or groups alone, where nothing else was edited. Pure.
+"""Reloads an edited YAML topology file, parsing only the changed ACLs or groups if possible.
 
-After any other edit, and where there is any finding, the file is read whole: findings are always the same.
+The whole file is parsed if anything else changed, or if there is any error or warning. The reported errors
+and warnings are therefore always the same as for a full load.
 """
 
 from __future__ import annotations
@@ -19,22 +20,25 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 from vswitchctl.topology.validate import entity_sources, validate_submitted
 
 _KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)
-"""The start of a top-level key's line."""
+"""Matches the start of a line that contains a top-level YAML key."""
 
 _HEAD: Final = re.compile(r"(?P<head>\w+:[ \t]*(#.*)?\n)([ \t]*(#.*)?\n)*(?P<indent> +)(?=[^\s#-])")
-"""The line of a section, and the indentation of what is in it."""
+"""Matches the first line of a top-level section, and captures the indentation of the section's entries."""
 
 _ELSEWHERE: Final = re.compile(r"[&*]|<<|^(---|\.\.\.)", re.MULTILINE)
-"""Anchors, aliases, merge keys and ends of documents: by these a section and the rest concern each other."""
+"""Matches YAML anchors, aliases, merge keys and document markers.
+
+A section that contains this syntax cannot be parsed separately from the rest of the file.
+"""
 
 
 _RARE_BREAKS: Final = "\x85\u2028\u2029"
-"""Line breaks to YAML 1.1 (section 4.2) beside those that are counted here."""
+"""YAML 1.1 (section 4.2) treats these characters as line breaks, but this module counts only newlines."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadFile:
-    """A file's text, and the document that it was read as."""
+    """The text of a file together with the topology document that was loaded from the text."""
 
     name: str
     text: str
@@ -42,7 +46,7 @@ class ReadFile:
 
 
 class _Span(NamedTuple):
-    """Some ACLs or groups in a text, from one's key to another's, or to the end of their section."""
+    """The character range of one or more consecutive ACLs or groups in the text of a file."""
 
     section: str
     start: int
@@ -50,72 +54,97 @@ class _Span(NamedTuple):
 
 
 class _Entries(NamedTuple):
-    """ACLs or groups read alone. places: entity -> its place; its lines count from the one before them."""
+    """ACLs or groups that were parsed separately from the rest of the file.
+
+    `places` holds the position of each entry within the parsed fragment. The first entry is on line 2, after
+    an added section header.
+    """
 
     values: Mapping[str, Any]
     places: Mapping[str, Place]
 
 
 def read_again(text: str, name: str, last: ReadFile | None) -> Document:
-    """The document in a YAML text, as `load_text` gives it. last: the same file before, or another one."""
-    same = last is not None and last.name == name
-    if last is not None and same and last.text == text:
+    """Load a topology from YAML text, reusing the previous result as far as possible.
+
+    The result equals the result of `load_text`. `last` is the previously loaded file, and is ignored if it
+    has a different name.
+    """
+    is_same_file = last is not None and last.name == name
+    if last is not None and is_same_file and last.text == text:
         return last.document
-    edited = _edited(text, last) if last is not None and same and not last.document.findings else None
+    edited = _edited(text, last) if last is not None and is_same_file and not last.document.findings else None
     return edited or load_text(text, "yaml", name)
 
 
 def _edited(text: str, last: ReadFile) -> Document | None:
-    """The document where ACLs or groups were edited alone, and nothing is wrong; else None."""
-    former, topology = last.text, last.document.topology
-    if any(one in former or one in text for one in _RARE_BREAKS):
+    """Return the updated document if only ACLs or only groups were edited.
+
+    Return None if anything else changed, or if the edit causes an error or a warning.
+    """
+    old_text, topology = last.text, last.document.topology
+    if any(line_break in old_text or line_break in text for line_break in _RARE_BREAKS):
         return None
-    start, left = _alike(former, text)
-    span = _around(former, start, len(former) - left)
+    start, suffix_length = _alike(old_text, text)
+    span = _around(old_text, start, len(old_text) - suffix_length)
     if span is None or topology is None:
         return None
     section, head, end = span
-    new_end = len(text) - (len(former) - end)
+    new_end = len(text) - (len(old_text) - end)
     if new_end < len(text) and text[new_end - 1] != "\n":
         return None
-    before = _read(former[head:end], section, last.name)
-    now = _read(text[head:new_end], section, last.name)
-    known: dict[str, Any] = getattr(topology, section)
-    if before is None or now is None or any(known.get(name) != one for name, one in before.values.items()):
+    old_entries = _read(old_text[head:end], section, last.name)
+    new_entries = _read(text[head:new_end], section, last.name)
+    loaded_entries: dict[str, Any] = getattr(topology, section)
+    if (
+        old_entries is None
+        or new_entries is None
+        or any(loaded_entries.get(name) != entry for name, entry in old_entries.values.items())
+    ):
         return None
-    entries = _replaced(known, before.values, now.values)
+    entries = _replaced(loaded_entries, old_entries.values, new_entries.values)
     changed = topology.model_copy(update={section: entries})
-    if len(entries) != len(known) - len(before.values) + len(now.values) or validate_submitted(changed):
+    if len(entries) != len(loaded_entries) - len(old_entries.values) + len(
+        new_entries.values
+    ) or validate_submitted(changed):
         return None
-    above = former.count("\n", 0, head) - 1
-    below = above + 1 + former.count("\n", head, end)
-    lines = text.count("\n") - former.count("\n")
-    sources = _moved(last.document.sources, before.places, below, lines)
-    sources |= {name: str(Place(at.file, at.line + above)) for name, at in now.places.items()}
+    line_offset = old_text.count("\n", 0, head) - 1
+    last_edited_line = line_offset + 1 + old_text.count("\n", head, end)
+    added_lines = text.count("\n") - old_text.count("\n")
+    sources = _moved(last.document.sources, old_entries.places, last_edited_line, added_lines)
+    sources |= {
+        name: str(Place(place.file, place.line + line_offset)) for name, place in new_entries.places.items()
+    }
     return Document(changed, sources)
 
 
 def _around(text: str, start: int, end: int) -> _Span | None:
-    """The ACLs or groups that a part of a text is in; None where it is not in these alone."""
+    """Return the range of the complete ACLs or groups that contain `text[start:end]`.
+
+    Return None if that text is not entirely inside the section `acls` or the section `groups`.
+    """
     head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in POLICY_SECTIONS)
-    found = _HEAD.match(text, head) if head else None
-    if found is None or found.end() > start:
+    header = _HEAD.match(text, head) if head else None
+    if header is None or header.end() > start:
         return None
-    key = re.compile(rf"^{found['indent']}[^\s#-]", re.MULTILINE)
-    following = _KEY.search(text, found.end("head"))
-    last = len(text) if following is None else following.start()
+    key_pattern = re.compile(rf"^{header['indent']}[^\s#-]", re.MULTILINE)
+    next_section = _KEY.search(text, header.end("head"))
+    last = len(text) if next_section is None else next_section.start()
     first = -1
-    for one in key.finditer(text, found.end("head"), last):
-        if one.start() >= end and first >= 0:
-            last = one.start()
+    for entry_key in key_pattern.finditer(text, header.end("head"), last):
+        if entry_key.start() >= end and first >= 0:
+            last = entry_key.start()
             break
-        if one.end() <= start:
-            first = one.start()
+        if entry_key.end() <= start:
+            first = entry_key.start()
     return None if first < 0 or end > last else _Span(section, first, last)
 
 
 def _read(text: str, section: str, file: str) -> _Entries | None:
-    """None where they are malformed, or concern the rest of the file."""
+    """Parse a YAML fragment that contains ACLs or groups.
+
+    Return None if the fragment is invalid or cannot be parsed separately from the rest of the file.
+    """
     if _ELSEWHERE.search(text) or _KEY.search(text):
         return None
     source = read_yaml(f"{section}:\n{text}", file)
@@ -125,43 +154,57 @@ def _read(text: str, section: str, file: str) -> _Entries | None:
     shape = check_shape(source.data, source.place)
     if shape.topology is None or shape.findings:
         return None
-    found = entity_sources(shape.topology, lambda path: place_of(source.data, path, source.place))
-    places = {name: place_of_source(at) for name, at in found.items() if name != "topology"}
+    sources = entity_sources(shape.topology, lambda path: place_of(source.data, path, source.place))
+    places = {name: place_of_source(location) for name, location in sources.items() if name != "topology"}
     return _Entries(getattr(shape.topology, section), places)
 
 
 def _replaced(known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]) -> dict[str, Any]:
-    """The entries with those of `now` in place of those of `before`. What is equal is the same object."""
+    """Return a copy of `known` in which the entries in `now` replace the entries in `before`.
+
+    An unchanged entry keeps its original object.
+    """
     entries: dict[str, Any] = {}
     first = next(iter(before), None)
     for name, value in known.items():
         if name == first:
-            entries |= {one: known[one] if known.get(one) == new else new for one, new in now.items()}
+            entries |= {
+                new_name: known[new_name] if known.get(new_name) == new_value else new_value
+                for new_name, new_value in now.items()
+            }
         if name not in before:
             entries[name] = value
     return entries
 
 
 def _moved(sources: Mapping[str, str], gone: Mapping[str, Place], last: int, lines: int) -> dict[str, str]:
-    """The sources without those that are gone; what is below the line `last` has moved down."""
-    kept = {name: at for name, at in sources.items() if name not in gone}
+    """Return the 'file:line' locations in `sources`, updated after an edit.
+
+    The entries in `gone` are removed. Every location after line `last` moves down by `lines` lines.
+    """
+    updated = {name: location for name, location in sources.items() if name not in gone}
     if lines:
-        for name, text in kept.items():
-            at = place_of_source(text)
-            if at.line > last:
-                kept[name] = str(Place(at.file, at.line + lines))
-    return kept
+        for name, text in updated.items():
+            place = place_of_source(text)
+            if place.line > last:
+                updated[name] = str(Place(place.file, place.line + lines))
+    return updated
 
 
 def _alike(some: str, other: str) -> tuple[int, int]:
-    """How many characters two texts begin with that are the same, and how many of the rest they end with."""
-    most = min(len(some), len(other))
-    start = _largest(most, lambda size: other.startswith(some[:size]))
-    return start, _largest(most - start, lambda size: other.endswith(some[len(some) - size :]))
+    """Return the lengths of the common prefix and the common suffix of two strings, without overlap."""
+    max_length = min(len(some), len(other))
+    prefix_length = _largest(max_length, lambda size: other.startswith(some[:size]))
+    return prefix_length, _largest(
+        max_length - prefix_length, lambda size: other.endswith(some[len(some) - size :])
+    )
 
 
 def _largest(most: int, holds: Callable[[int], bool]) -> int:
-    """The largest number up to `most` that it holds for, as it does for all below."""
+    """Find by binary search the largest number up to `most` for which `holds` returns true.
+
+    `holds` must also return true for all smaller numbers.
+    """
     low = 0
     while low < most:
         middle = (low + most + 1) // 2

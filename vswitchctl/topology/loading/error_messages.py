@@ -1,4 +1,4 @@
-"""Translates pydantic's errors to plain words: message and remedy."""
+"""Translates each pydantic validation error to a readable message and a suggested fix."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
 from vswitchctl.topology.nearest import nearest, one_of
 
 Words = tuple[str, str, Path]
-"""Message, remedy, and what to add to the path."""
+"""A tuple of the error message, the suggested fix, and the keys to append to the error's path."""
 
 KINDS: Final[tuple[tuple[type, str], ...]] = (
     (bool, "a boolean"),
@@ -35,14 +35,14 @@ def kind_of(value: Any) -> str:
 
 
 def in_words(details: ErrorDetails) -> Words:
-    """Message and remedy for one error of pydantic."""
-    speak = _SPEAKERS.get(details["type"])
-    return speak(details) if speak else (details["msg"][:1].lower() + details["msg"][1:], "", ())
+    """Return a readable message, a suggested fix and a path suffix for a pydantic error."""
+    explain = _SPEAKERS.get(details["type"])
+    return explain(details) if explain else (details["msg"][:1].lower() + details["msg"][1:], "", ())
 
 
 def _extra(details: ErrorDetails) -> Words:
-    *above, key = details["loc"]
-    return f"unknown key {shown(str(key))}", unknown_key_remedy(tuple(above), str(key)), ()
+    *parent_path, key = details["loc"]
+    return f"unknown key {shown(str(key))}", unknown_key_remedy(tuple(parent_path), str(key)), ()
 
 
 def _example(loc: Path) -> str:
@@ -221,7 +221,10 @@ def _kind_missing(details: ErrorDetails) -> Words:
 
 
 _INSIDE_EXAMPLE: Final = "10.1.0.100"
-"""Errors about a range of addresses show this example, which would mislead for an address outside."""
+"""Errors about address ranges contain this example of a private address.
+
+The example would be misleading for a router's outside NAT address, so NAT_REMEDY is shown in that case.
+"""
 
 NAT_REMEDY: Final = (
     "set 'nat' to the router's address in its 'outside' network, as in 'nat: 198.51.100.10', or to a pool "
@@ -230,25 +233,25 @@ NAT_REMEDY: Final = (
 
 
 def _value(details: ErrorDetails) -> Words:
-    value, why = details["input"], str(details.get("ctx", {}).get("error", details["msg"]))
-    what, _, remedy = why.partition("; ")
+    value, error_text = details["input"], str(details.get("ctx", {}).get("error", details["msg"]))
+    problem, _, remedy = error_text.partition("; ")
     if isinstance(value, Mapping):
-        return what, remedy, ()
-    if details["loc"][0] == "routers" and details["loc"][2:] == ("nat",) and _INSIDE_EXAMPLE in why:
-        return f"{shown(value)}: {what}", NAT_REMEDY, ()
+        return problem, remedy, ()
+    if details["loc"][0] == "routers" and details["loc"][2:] == ("nat",) and _INSIDE_EXAMPLE in error_text:
+        return f"{shown(value)}: {problem}", NAT_REMEDY, ()
     if not remedy:
-        what, _, example = why.partition(", e.g. ")
+        problem, _, example = error_text.partition(", e.g. ")
         remedy = f"write a value such as {example.split(': ')[0]}" if example else ""
-        what = what.split(": ")[0]
+        problem = problem.split(": ")[0]
         corrected = _corrected(value, details["loc"])
-        if corrected and what.startswith(("not a subnet", "not an address or subnet")):
-            what = "the subnet address has host bits set"
+        if corrected and problem.startswith(("not a subnet", "not an address or subnet")):
+            problem = "the subnet address has host bits set"
         remedy = corrected or remedy
-    return f"{shown(value)}: {what}", remedy, ()
+    return f"{shown(value)}: {problem}", remedy, ()
 
 
 def _corrected(value: Any, loc: tuple[str | int, ...]) -> str:
-    """A corrected address or subnet for an invalid one; '' where there is none."""
+    """Suggest a correction for an invalid address or subnet. Return '' if no correction is known."""
     try:
         if "subnets" in loc or loc[-1] == "to":
             return f"write {ipaddress.ip_network(value, strict=False)}"

@@ -1,4 +1,4 @@
-"""Find the declarations that belong to a path in a topology file."""
+"""Finds the model fields that correspond to a path of keys in a topology file."""
 
 from __future__ import annotations
 
@@ -11,19 +11,23 @@ from vswitchctl.topology.loading.marked_data import Path
 
 
 class Declarations(NamedTuple):
-    """The declarations at a path. If the kind of a node is unknown, they cover all kinds of nodes."""
+    """The model fields and model classes that correspond to a path in a topology file.
+
+    If the kind of a node is unknown, the fields and classes of all node kinds are included.
+    """
 
     keys: tuple[DeclaredKey, ...] = ()
-    """The declarations of the last key in the path."""
+    """The model fields that define the last key in the path."""
     models: tuple[Model, ...] = ()
-    """The models that the value at the path can have."""
+    """The model classes that are allowed for the value at the path."""
 
 
 def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:
-    """Return the declarations at a path. The result is empty if the path contains an unknown key.
+    """Return the model fields and model classes for a path in a topology file.
 
-    If `has_kind` is true, the kind of a node follows the node's name, as in the locations of pydantic's
-    errors. The path may omit the index of a list, because a file may write a single item instead of a list.
+    The result is empty if the path contains an unknown key. If `has_kind` is true, the path contains a node's
+    kind after the node's name, as in pydantic's error locations. The path may omit a list index, because a
+    file may contain a single item instead of a list.
     """
     steps = list(path)
     keys: tuple[DeclaredKey, ...] = ()

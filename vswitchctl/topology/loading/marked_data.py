@@ -1,4 +1,7 @@
-"""Marked data: plain data with the source line of each part; and limits and checks that all readers share."""
+"""Defines marked data, which consists of dicts and lists that record the source line of each value.
+
+This module also contains the limits and checks that all file readers share.
+"""
 
 from __future__ import annotations
 
@@ -11,30 +14,42 @@ from vswitchctl.model.topology import Topology, link_name
 from vswitchctl.topology.document import Finding
 
 MAX_BYTES = 16 * 2**20
-"""A document of 10,000 endpoints takes about 2 MiB; beyond this a file is refused before it is read."""
+"""A file larger than this limit is rejected before parsing. 10,000 endpoints need about 2 MiB."""
 
 MAX_NODES = 1_000_000
-"""Maximum number of values after aliases are expanded; an endpoint and its link have about 21."""
+"""The maximum number of values in a file after YAML aliases are expanded.
+
+One endpoint and its link need about 21 values.
+"""
 
 MOST_ENDPOINTS = 45_000
-"""Approximate number of endpoints that fit into MAX_NODES."""
+"""The approximate number of endpoints that a file can contain without exceeding MAX_NODES values."""
 
 MAX_DEPTH = 32
-"""Maximum nesting; a topology has 7 levels. Keeps recursion over the data far from Python's limit (1,000)."""
+"""The maximum nesting depth of a file.
+
+A topology needs 7 levels. The limit keeps recursive functions far below Python's recursion limit of 1,000.
+"""
 
 ODD_SPACES = "\u00a0\u2000-\u200a\u202f\u205f\u3000"
-"""For a regular expression: spaces that keyboards and web pages produce and that look like any other."""
+"""Unicode spaces that look like a normal space, for use in a regular expression's character class.
+
+Such spaces come from some keyboards and from text that is copied from web pages.
+"""
 
 Path = tuple[str | int, ...]
 
 _WORD = re.compile(r"[\w:/-]+")
 
 _UNREADABLE = "[^\t\n\r\x20-\x7e\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]"
-"""What is not a printable character: YAML 1.2, production 1. `re` compiles it when it first searches."""
+"""Matches a character that is not printable according to YAML 1.2 (production 1).
+
+The pattern is a plain string, so that it is not compiled until its first use.
+"""
 
 
 class Place(NamedTuple):
-    """A line of a file; line 0 where there are no lines."""
+    """A file name and a line number. The line number is 0 if no line is known."""
 
     file: str
     line: int = 0
@@ -44,7 +59,7 @@ class Place(NamedTuple):
 
 
 class MarkedDict(dict[str, Any]):
-    """A mapping with its own place and the place of each key."""
+    """A dict that records its own file position and the file position of each key."""
 
     __slots__ = ("place", "places")
 
@@ -66,7 +81,7 @@ class MarkedDict(dict[str, Any]):
 
 
 class MarkedList(list[Any]):
-    """A sequence with its own place and the place of each item."""
+    """A list that records its own file position and the file position of each item."""
 
     __slots__ = ("place", "places")
 
@@ -82,7 +97,7 @@ class MarkedList(list[Any]):
 
 @dataclass(slots=True)
 class Source:
-    """The result of a reader: data (None where it could not be read), and its findings."""
+    """The parsed data of a file, with any errors and warnings. `data` is None if parsing failed."""
 
     place: Place
     data: Any = None
@@ -94,18 +109,21 @@ class Source:
     def twice(
         self, what: str, places: tuple[Place, Place], path: Path, remedy: str = "rename one of them"
     ) -> None:
-        """Add the error that something stands at two places."""
+        """Add an error for a key or node that is defined twice. `places` holds both file positions."""
         first, second = places
         message = f"{what} appears twice, first on line {first.line}"
         self.error(second.line, path, message, f"remove one of the two definitions, or {remedy}")
 
 
 class Unreadable(Exception):
-    """Raised to stop reading; the finding with the reason is in the source already."""
+    """Raised to stop parsing a file, after the error has been added to `Source.findings`."""
 
 
 def mark(value: Any, place: Place, depth: int = 0) -> Any:
-    """Plain Python data with one place for all of it. Raises ValueError where it is nested too deep."""
+    """Convert Python data to MarkedDict and MarkedList objects, with `place` as every file position.
+
+    Raise ValueError if the data is nested too deeply.
+    """
     if depth > MAX_DEPTH:
         raise ValueError(f"the data is nested more than {MAX_DEPTH} levels deep")
     if isinstance(value, Mapping):
@@ -122,7 +140,7 @@ def mark(value: Any, place: Place, depth: int = 0) -> Any:
 
 
 def moved(data: Any, lines: int) -> Any:
-    """The same marked data, with all places moved down by a number of lines."""
+    """Return a copy of the data with all recorded line numbers increased by `lines`."""
 
     def down(place: Place) -> Place:
         return Place(place.file, place.line + lines)
@@ -141,14 +159,14 @@ def moved(data: Any, lines: int) -> Any:
 
 
 def has(data: Any, step: str | int) -> bool:
-    """Whether marked data has such a key or item."""
+    """Check whether `step` is an existing key of a MarkedDict or an existing index of a MarkedList."""
     if isinstance(data, MarkedDict):
         return isinstance(step, str) and step in data
     return isinstance(data, MarkedList) and isinstance(step, int) and step < len(data)
 
 
 def place_of(data: Any, path: Path, otherwise: Place) -> Place:
-    """The place of the deepest existing part of the path."""
+    """Return the file position of the value at `path`, or of the value's nearest existing parent."""
     place = data.place if isinstance(data, MarkedDict | MarkedList) else otherwise
     for step in path:
         if not has(data, step):
@@ -159,7 +177,7 @@ def place_of(data: Any, path: Path, otherwise: Place) -> Place:
 
 
 def path_text(path: Path) -> str:
-    """('links', 0, 'ends') -> 'links[0].ends'."""
+    """Format a path for a message. For example, ('links', 0, 'ends') becomes 'links[0].ends'."""
     text = ""
     for step in path:
         if isinstance(step, int):
@@ -170,7 +188,7 @@ def path_text(path: Path) -> str:
 
 
 def shown(value: object, *, quoted: bool = True) -> str:
-    """A value in a message: short, on one line, without control characters."""
+    """Format a value for an error message, escaping control characters and truncating long text."""
     text = value if isinstance(value, str) else repr(value)
     text = "".join(c if c.isprintable() else f"\\u{ord(c):04x}" for c in text[:80])
     text = text if len(text) <= 60 else f"{text[:57]}..."
@@ -178,7 +196,7 @@ def shown(value: object, *, quoted: bool = True) -> str:
 
 
 def decode(raw: bytes, source: Source) -> str:
-    """Decode UTF-8. Raises Unreadable, with a finding that names the line, where it is invalid."""
+    """Decode a file as UTF-8. On failure, add an error with the line to `source` and raise Unreadable."""
     if raw.startswith((b"\xff\xfe", b"\xfe\xff")):
         source.error(1, (), "the file is encoded in UTF-16", "save the file as UTF-8")
         raise Unreadable
@@ -196,14 +214,14 @@ def decode(raw: bytes, source: Source) -> str:
 
 
 def require_text(text: str, source: Source) -> None:
-    """Raises Unreadable where the text is empty, too large, or has unprintable characters."""
+    """Raise Unreadable if the text is empty, is too large, or contains unprintable characters."""
     if len(text) > MAX_BYTES:
         source.error(0, (), *too_large(len(text)))
         raise Unreadable
-    found = re.search(_UNREADABLE, text)
-    if found:
-        line = text.count("\n", 0, found.start()) + 1
-        code = f"U+{ord(found.group()):04X}"
+    unprintable = re.search(_UNREADABLE, text)
+    if unprintable:
+        line = text.count("\n", 0, unprintable.start()) + 1
+        code = f"U+{ord(unprintable.group()):04X}"
         source.error(
             line,
             (),
@@ -219,7 +237,7 @@ def require_text(text: str, source: Source) -> None:
 
 
 def too_large(size: int) -> tuple[str, str]:
-    """Message and remedy for a document of `size` bytes."""
+    """Return the error message and the suggested fix for an oversized document of `size` bytes."""
     limit = MAX_BYTES // 2**20
     return (
         f"the document is too large ({size / 2**20:.1f} MiB)",
@@ -228,7 +246,7 @@ def too_large(size: int) -> tuple[str, str]:
 
 
 def too_many() -> tuple[str, str]:
-    """Message and remedy for a document of more than MAX_NODES values."""
+    """Return the error message and the suggested fix for a document with more than MAX_NODES values."""
     return (
         (
             f"the topology is too large: a file can contain at most {MAX_NODES:,} data items. This "
@@ -239,13 +257,17 @@ def too_many() -> tuple[str, str]:
 
 
 def place_of_source(source: str) -> Place:
-    """'web.yaml:7' -> Place('web.yaml', 7)."""
+    """Parse a location such as 'web.yaml:7' into Place('web.yaml', 7)."""
     file, colon, line = source.rpartition(":")
     return Place(file, int(line)) if colon and line.isdecimal() else Place(source or "topology")
 
 
 def place_in(sources: Mapping[str, str], topology: Topology, path: Path) -> Place:
-    """The source line of a path, as far as sources have it: that of its rule or route, else its entity's."""
+    """Look up the file position of a topology path in `sources`.
+
+    ACL rules and routes may have their own positions. Any other path gets the position of the enclosing
+    object, such as a node or a link.
+    """
     entity = entity_of(topology, path)
     match path:
         case ("acls", str(), int(index), *_) | ("routers", str(), "routes", int(index), *_):
@@ -256,7 +278,11 @@ def place_in(sources: Mapping[str, str], topology: Topology, path: Path) -> Plac
 
 
 def entity_of(topology: Topology, path: Path) -> str:
-    """('nodes', 'web1', 'interfaces', 'eth0', 'ip') -> 'interfaces/web1:eth0'; 'topology' for the whole."""
+    """Return the identifier of the topology object that contains `path`.
+
+    For example, ('nodes', 'web1', 'interfaces', 'eth0', 'ip') gives 'interfaces/web1:eth0'. A path outside
+    any such object gives 'topology'.
+    """
     match path:
         case ("nodes", str(node), "interfaces", str(interface), *_):
             return f"interfaces/{node}:{interface}"

@@ -1,6 +1,7 @@
-"""Validates the shape of marked data with pydantic: a Topology, and errors in plain words with their lines.
+"""Validates the structure of a parsed file with pydantic, and builds a Topology.
 
-Where parts are malformed, the rest is kept, so that its meaning can be checked in the same run.
+Each error gets a readable message and a line number. Malformed parts are dropped, so that the semantic checks
+can still run on the rest of the topology.
 """
 
 from __future__ import annotations
@@ -43,19 +44,23 @@ NAMED_SECTIONS: Final = tuple(
     name for name, declared in declared_keys(Topology).items() if dict in declared.containers
 )
 EXTENSION: Final = "x-"
-"""Start of top-level keys that are no part of the topology, as in Compose files: a place for YAML anchors."""
+"""Top-level keys with this prefix are ignored, as in Compose files. Users can put YAML anchors there."""
 
 _PLACEHOLDER = "unnamed"
 _ROUNDS = 4
-"""Maximum rounds. Removing a malformed part can reveal others; in known cases the third round finds none."""
+"""The maximum number of validation passes.
+
+Removing a malformed part can reveal more errors. In all known cases, the third pass finds no errors.
+"""
 
 
 @dataclass(slots=True)
 class Shape:
-    """topology: of the well-shaped parts, None where nothing is left. findings: every malformed part.
+    """The result of validating the structure of a topology file.
 
-    broken: entities that are malformed ('nodes/web1', 'links/3'; 'nodes/*' for a whole section).
-    links: the place of each link of `topology` in the document's list.
+    `topology` contains the valid parts, or is None if no topology could be built. `findings` lists the
+    errors. `broken` names the malformed parts, such as 'nodes/web1', 'links/3', or 'nodes/*' for a whole
+    section. `links` holds the original index in the file of each link in `topology`.
     """
 
     topology: Topology | None
@@ -65,24 +70,26 @@ class Shape:
 
 
 def check_shape(data: Any, place: Place) -> Shape:
-    """Validate data of any kind; never raises."""
+    """Validate arbitrary data against the Topology model. Errors are returned instead of raised."""
     if not isinstance(data, MarkedDict):
         message = f"a topology must be a mapping of keys to values, but the document contains {kind_of(data)}"
         remedy = "start the document with 'name: my-network'"
         return Shape(None, [Finding("error", place.file, place.line or 1, "", message, remedy)])
     data = _without_nulls(data)
     findings = _booleans(data, place)
-    data_now, broken, links = data, set[str](), list(range(_length(data.get("links"))))
+    remaining_data, broken, links = data, set[str](), list(range(_length(data.get("links"))))
     for _ in range(_ROUNDS):
         try:
-            topology = Topology.model_validate(data_now)
+            topology = Topology.model_validate(remaining_data)
         except ValidationError as error:
             details = error.errors(include_url=False)
-            if data_now is data:
-                findings += [finding for d in details[:MAX_FINDINGS] for finding in _finding(d, data, place)]
+            if remaining_data is data:
+                findings += [
+                    finding for detail in details[:MAX_FINDINGS] for finding in _finding(detail, data, place)
+                ]
             if len(details) > MAX_FINDINGS:
                 return Shape(None, [*findings, Finding("error", place.file, 0, "", *TOO_MANY_ERRORS)])
-            data_now, links = _survivors(data_now, details, broken, links)
+            remaining_data, links = _survivors(remaining_data, details, broken, links)
         else:
             return Shape(topology, findings, frozenset(broken), tuple(links))
     return Shape(None, findings, frozenset(broken))
@@ -111,48 +118,62 @@ def _without_nulls(data: MarkedDict) -> MarkedDict:
 
 
 def _booleans(data: MarkedDict, place: Place) -> list[Finding]:
-    """Errors for misplaced booleans: pydantic takes true for 1, and few keys are booleans."""
-    found: dict[Path, bool] = {}
-    walk: list[tuple[Path, Any]] = [((), data)]
-    while walk and len(found) < MAX_FINDINGS:
-        path, value = walk.pop()
+    """Return an error for each boolean whose key does not accept booleans.
+
+    This separate check is needed because pydantic accepts true as the number 1.
+    """
+    misplaced: dict[Path, bool] = {}
+    pending: list[tuple[Path, Any]] = [((), data)]
+    while pending and len(misplaced) < MAX_FINDINGS:
+        path, value = pending.pop()
         if isinstance(value, MarkedDict):
-            walk += [((*path, key), item) for key, item in value.items() if not isinstance(item, str)]
+            pending += [((*path, key), item) for key, item in value.items() if not isinstance(item, str)]
         elif isinstance(value, MarkedList):
-            walk += [
+            pending += [
                 ((*path, number), item) for number, item in enumerate(value) if not isinstance(item, str)
             ]
         elif isinstance(value, bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
-            found[path] = value
-    remedies = _remedies(data, found) if found else {}
+            misplaced[path] = value
+    remedies = _remedies(data, misplaced) if misplaced else {}
     findings = []
-    for path, value in found.items():
-        at, word = place_of(data, path, place), str(value).lower()
+    for path, value in misplaced.items():
+        position, word = place_of(data, path, place), str(value).lower()
         remedy = remedies.get(path, f'write "{word}" in quotes if you mean a string')
         message = f"this key does not accept a boolean such as {word}"
-        findings.append(Finding("error", at.file, at.line, path_text(path), message, remedy))
+        findings.append(Finding("error", position.file, position.line, path_text(path), message, remedy))
     return findings
 
 
 def _remedies(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
-    """What is wanted in place of these booleans, where it is no text: what the same words as texts get."""
-    holders = [(_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
+    """Return a suggested fix for each misplaced boolean whose key also rejects the value as a string.
+
+    To obtain the suggestions, the function temporarily replaces the booleans with the strings 'true' and
+    'false', and validates the data again.
+    """
+    containers = [(_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
-        for holder, key, value in holders:
-            holder[key] = str(value).lower()
+        for container, key, value in containers:
+            container[key] = str(value).lower()
         Topology.model_validate(data)
     except ValidationError as error:
         details = error.errors(include_url=False)
-        said = ((_document_path(one, data), in_words(one)) for one in details)
-        return {(*path, *inner): _without_value(message, remedy) for path, (message, remedy, inner) in said}
+        explanations = ((_document_path(detail, data), in_words(detail)) for detail in details)
+        return {
+            (*path, *inner): _without_value(message, remedy)
+            for path, (message, remedy, inner) in explanations
+        }
     finally:
-        for holder, key, value in holders:
-            holder[key] = value
+        for container, key, value in containers:
+            container[key] = value
     return {}
 
 
 def _without_value(message: str, remedy: str) -> str:
-    """The remedy, or the message where that is none, or suggests the boolean again, as in 'write [true]'."""
+    """Return a hint for a misplaced boolean that does not suggest the boolean again.
+
+    The hint is normally `remedy`. If `remedy` is empty or contains the boolean, as in 'write [true]', the
+    hint is derived from `message`.
+    """
     if remedy and not re.search(r"\b(true|false)\b", remedy):
         return remedy
     return re.sub(r"^'(true|false)': |, but found a string$", "", message)
@@ -165,13 +186,13 @@ def _at(data: Any, path: Path) -> Any:
 
 
 def _is_unknown(path: Path, data: MarkedDict) -> bool:
-    """Whether a key is unknown there, which another finding reports."""
+    """Check whether the last key of the path is unknown to the model. Unknown keys get a separate error."""
     match path:
         case ("nodes", str(name), *inside, _) if isinstance(data["nodes"].get(name), MarkedDict):
-            known = keys_at(("nodes", name, str(data["nodes"][name].get("kind")), *inside))
+            valid_keys = keys_at(("nodes", name, str(data["nodes"][name].get("kind")), *inside))
         case _:
-            known = keys_at(path[:-1])
-    return known is not None and path[-1] not in known
+            valid_keys = keys_at(path[:-1])
+    return valid_keys is not None and path[-1] not in valid_keys
 
 
 def _may_be_boolean(path: Path) -> bool:
@@ -180,19 +201,23 @@ def _may_be_boolean(path: Path) -> bool:
 
 
 def _document_path(details: ErrorDetails, data: Any) -> Path:
-    """pydantic's location without a union's tag, '[key]', and an index where no list was written."""
+    """Convert a pydantic error location to the matching path in the file.
+
+    The path omits the steps that the file does not contain: union tags, the marker '[key]', and the index of
+    a single value that was written instead of a list.
+    """
     path: list[str | int] = []
     missing = details["type"] in ("missing", "extra_forbidden")
     for number, step in enumerate(details["loc"]):
         if step == "[key]" or (number == 2 and details["loc"][0] == "nodes" and isinstance(step, str)):
             continue
-        inside = isinstance(data, MarkedList) if isinstance(step, int) else isinstance(data, MarkedDict)
-        if not inside:
+        is_container = isinstance(data, MarkedList) if isinstance(step, int) else isinstance(data, MarkedDict)
+        if not is_container:
             break
-        known = (isinstance(data, MarkedDict) and step in data) or (
+        step_exists = (isinstance(data, MarkedDict) and step in data) or (
             isinstance(step, int) and step < len(data)
         )
-        if not known:
+        if not step_exists:
             return (*path, step) if missing and details["type"] == "extra_forbidden" else tuple(path)
         path.append(step)
         data = data[step]
@@ -206,15 +231,15 @@ def _finding(details: ErrorDetails, data: MarkedDict, place: Place) -> list[Find
     message, remedy, inner = in_words(details)
     if details["type"] == "missing" and details["loc"][-1] == "tenant":
         remedy = _tenant_remedy(data.get("tenants"))
-    at = place_of(data, (*path, *inner), place)
-    found = [Finding("error", at.file, at.line, path_text((*path, *inner)), message, remedy)]
+    position = place_of(data, (*path, *inner), place)
+    findings = [Finding("error", position.file, position.line, path_text((*path, *inner)), message, remedy)]
     if details["type"] == "union_tag_not_found" and inner:
-        found += _rest_of_node(details, inner[0], data, place)
-    return found
+        findings += _rest_of_node(details, inner[0], data, place)
+    return findings
 
 
 def _tenant_remedy(tenants: Any) -> str:
-    """Return the remedy for a missing `tenant`, which is required unless the file has exactly one tenant."""
+    """Suggest a fix for a missing `tenant` key, which is required unless the file has exactly one tenant."""
     if not isinstance(tenants, MarkedDict) or not tenants:
         return (
             "add a line such as 'tenant: shop' (the key is optional only if 'tenants' lists exactly one "
@@ -228,64 +253,75 @@ def _tenant_remedy(tenants: Any) -> str:
 def _rest_of_node(
     details: ErrorDetails, misspelt: str | int, data: MarkedDict, place: Place
 ) -> list[Finding]:
-    """Other errors of a node with a misspelt key 'kind'."""
+    """Return the remaining errors of a node in which the key 'kind' is misspelt."""
     kind = str(details["input"][misspelt])
     if kind not in NODE_KINDS:
         return []
     try:
         NODE_KINDS[kind].model_validate({**_without(details["input"], {(misspelt,)}), "kind": kind})
     except ValidationError as error:
-        inside = error.errors(include_url=False)
-        located = ({**one, "loc": (*details["loc"], kind, *one["loc"])} for one in inside)
-        return [finding for one in located for finding in _finding(cast(ErrorDetails, one), data, place)]
+        node_errors = error.errors(include_url=False)
+        located = ({**detail, "loc": (*details["loc"], kind, *detail["loc"])} for detail in node_errors)
+        return [
+            finding for detail in located for finding in _finding(cast(ErrorDetails, detail), data, place)
+        ]
     return []
 
 
 def _survivors(
     data: MarkedDict, details: list[ErrorDetails], broken: set[str], links: list[int]
 ) -> tuple[MarkedDict, list[int]]:
-    """The data without its malformed parts; adds these to `broken`. An unknown key removes only itself."""
-    gone: set[Path] = set()
+    """Return the data without its malformed parts, and the original indexes of the remaining links.
+
+    The names of the malformed parts are added to `broken`. For an unknown key, only the key is removed, and
+    the enclosing object remains.
+    """
+    removed_paths: set[Path] = set()
     for error in details:
         path = _document_path(error, data)
         if error["type"] == "extra_forbidden":
             misspelt = nearest(str(path[0]), NAMED_SECTIONS) if len(path) == 1 else None
             broken |= {f"{misspelt}/*"} if misspelt else set()
-            gone.add(path)
+            removed_paths.add(path)
         elif len(path) > 1 and path[0] in NAMED_SECTIONS:
             broken.add(f"{path[0]}/{path[1]}")
-            gone.add(path[:2])
+            removed_paths.add(path[:2])
         elif len(path) > 1 and isinstance(path[1], int):
             broken.add(f"{path[0]}/{links[path[1]]}")
-            gone.add(path[:2])
+            removed_paths.add(path[:2])
         elif path and path[0] != "name":
             broken.add(f"{path[0]}/*")
-            gone.add(path[:1])
+            removed_paths.add(path[:1])
         else:
-            gone.add(("name",))
-    kept: MarkedDict = _without(data, gone)
-    if "name" not in kept:
-        kept.put("name", _PLACEHOLDER, data.place)
-    return kept, [number for at, number in enumerate(links) if ("links", at) not in gone]
+            removed_paths.add(("name",))
+    remaining_data: MarkedDict = _without(data, removed_paths)
+    if "name" not in remaining_data:
+        remaining_data.put("name", _PLACEHOLDER, data.place)
+    return remaining_data, [
+        number for index, number in enumerate(links) if ("links", index) not in removed_paths
+    ]
 
 
 def _without(data: Any, gone: set[Path]) -> Any:
-    """A copy without the given paths, in one pass; shares all that is on no path."""
-    below: dict[str | int, set[Path]] = {}
+    """Return a copy of the data without the paths in `gone`.
+
+    Unaffected values are shared with the original.
+    """
+    subpaths: dict[str | int, set[Path]] = {}
     for path in gone:
-        below.setdefault(path[0], set()).add(path[1:])
+        subpaths.setdefault(path[0], set()).add(path[1:])
     if isinstance(data, MarkedDict):
         mapping = MarkedDict(data.place)
         for key, value in data.items():
-            if () not in below.get(key, ()):
-                kept = _without(value, below[key]) if key in below else value
-                mapping.put(key, kept, data.places[key])
+            if () not in subpaths.get(key, ()):
+                pruned_value = _without(value, subpaths[key]) if key in subpaths else value
+                mapping.put(key, pruned_value, data.places[key])
         return mapping
     if isinstance(data, MarkedList):
         items = MarkedList(data.place)
         for number, value in enumerate(data):
-            if () not in below.get(number, ()):
-                kept = _without(value, below[number]) if number in below else value
-                items.put(kept, data.places[number])
+            if () not in subpaths.get(number, ()):
+                pruned_value = _without(value, subpaths[number]) if number in subpaths else value
+                items.put(pruned_value, data.places[number])
         return items
     return data

@@ -1,4 +1,4 @@
-"""Reads one node with interfaces, and its links, from a file: by itself, or from a topology file."""
+"""Reads one endpoint node and its links from a topology file or from a file with only that node."""
 
 from __future__ import annotations
 
@@ -20,11 +20,15 @@ from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS
 def load_node(
     path: FilePath, name: str, stored_tenants: Callable[[], Collection[str]] = tuple
 ) -> tuple[NodeDocument, str]:
-    """Return the node of that name, and its 'file:line'. The daemon checks the meaning of the node.
+    """Load the node `name` from a file, and return the node with its 'file:line' location.
 
-    The file is a topology file, or has the keys of the node alone, with `links` among them or beside `node`.
-    `stored_tenants` returns the tenants of the topology that the node is for. It is called only if the file
-    does not determine the node's tenant. Raises InvalidTopology with every error in the node's shape.
+    The file may contain a whole topology, the node's keys at the top level, or the node under the key `node`.
+    In each case, the links are under the top-level key `links`.
+
+    `stored_tenants` returns the tenants of the target topology, and is called only if the file does not
+    determine the node's tenant.
+
+    Raise InvalidTopology with all structural errors of the node. The daemon runs the semantic checks later.
     """
     source = read_source(path)
     data, links = _parts(source.data, name)
@@ -40,16 +44,16 @@ def load_node(
         )
     if data is None or source.findings:
         raise InvalidTopology(in_order(source.findings))
-    whole, nodes = MarkedDict(source.place), MarkedDict(source.place)
+    topology_data, nodes = MarkedDict(source.place), MarkedDict(source.place)
     place = data.place if isinstance(data, MarkedDict) else source.place
     nodes.put(name, data, place)
-    whole.put("name", "node", source.place)
-    whole.put("nodes", nodes, source.place)
+    topology_data.put("name", "node", source.place)
+    topology_data.put("nodes", nodes, source.place)
     if links is not None:
-        whole.put("links", links, source.place)
+        topology_data.put("links", links, source.place)
     if isinstance(data, MarkedDict) and data.get("kind") in ENDPOINT_KINDS and "tenant" not in data:
-        whole.put("tenants", _tenants(source.data, stored_tenants), source.place)
-    expansion = expand(whole, partial=True)
+        topology_data.put("tenants", _tenants(source.data, stored_tenants), source.place)
+    expansion = expand(topology_data, partial=True)
     shape = check_shape(expansion.data, source.place)
     shape.findings += [finding for finding in expansion.findings if finding.severity == "error"]
     node = shape.topology.nodes.get(name) if shape.topology is not None else None
@@ -57,19 +61,19 @@ def load_node(
         shape.findings.append(_not_alone(name, node.kind, place))
     if shape.topology is None or not isinstance(node, EndpointNode) or shape.findings:
         raise InvalidTopology(in_order(shape.findings))
-    own = tuple(link for link in shape.topology.links if is_of(link, name) and link.kind != "vlan")
-    return NodeDocument(node=node, links=own if own or links is not None else None), str(place)
+    node_links = tuple(link for link in shape.topology.links if is_of(link, name) and link.kind != "vlan")
+    return NodeDocument(node=node, links=node_links if node_links or links is not None else None), str(place)
 
 
 def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:
-    """Return the tenants of a topology file, or the tenants of the stored topology for any other file."""
+    """Return the tenants of the file if it is a whole topology. Otherwise return the stored tenants."""
     is_topology = "nodes" in file and ("name" in file or "tenants" in file)
     tenants = expand(file).data.get("tenants") if is_topology else None
     return tenants or mark({tenant: {} for tenant in stored_tenants()}, file.place)
 
 
 def _parts(data: Any, name: str) -> tuple[Any, Any]:
-    """The node and the links in a file's data; None for what it does not have."""
+    """Extract the node and the links from a parsed file. Each result is None if the file lacks that part."""
     if not isinstance(data, MarkedDict):
         return data, None
     links = data.get("links")
@@ -78,11 +82,11 @@ def _parts(data: Any, name: str) -> tuple[Any, Any]:
         return nodes.get(name) if isinstance(nodes, MarkedDict) else None, links
     if "node" in data:
         return data["node"], links
-    alone = MarkedDict(data.place)
+    node = MarkedDict(data.place)
     for key, value in data.items():
         if key != "links":
-            alone.put(key, value, data.places[key])
-    return alone, links
+            node.put(key, value, data.places[key])
+    return node, links
 
 
 def _not_alone(name: str, kind: str, place: Place) -> Finding:

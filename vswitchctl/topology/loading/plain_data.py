@@ -1,4 +1,4 @@
-"""Loads a topology from plain data, with the source lines of its entities beside it."""
+"""Loads a topology from dicts and lists, using a separate mapping for the source line numbers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,11 @@ from vswitchctl.topology.validate import assemble
 
 
 def load_data(data: Mapping[str, Any], sources: Mapping[str, str]) -> Document:
-    """The document, with its errors. sources: entity ('nodes/web1') -> 'file:line'. Never raises."""
+    """Load a topology from dicts and lists.
+
+    Errors are returned in the document instead of raised. `sources` maps an identifier such as 'nodes/web1'
+    to its 'file:line' location.
+    """
     source = Source(place_of_source(sources.get("topology", "")))
     try:
         source.data = _placed(mark(data, source.place), sources)
@@ -34,7 +38,7 @@ def load_data(data: Mapping[str, Any], sources: Mapping[str, str]) -> Document:
 
 
 def _placed(data: MarkedDict, sources: Mapping[str, str]) -> MarkedDict:
-    """The same data, with each entity marked by its own place."""
+    """Attach the file positions in `sources` to the nodes, links and other entries, and return `data`."""
     for section in NAMED_SECTIONS:
         entries = data.get(section)
         if isinstance(entries, MarkedDict):

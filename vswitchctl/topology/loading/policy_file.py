@@ -1,4 +1,4 @@
-"""Reads one ACL or group from a file: by itself, or from a topology file."""
+"""Reads one ACL or group from a topology file or from a file with only that definition."""
 
 from __future__ import annotations
 
@@ -18,10 +18,11 @@ SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 
 def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) -> PolicyChange:
-    """The ACL (a list of rules) or group (a mapping) in a file, or the one of that name in a topology file.
+    """Load the ACL or group `name` from a file.
 
-    Raises InvalidTopology with every error in its shape. The daemon checks its meaning, for it has the rest
-    of the topology.
+    The file may contain a whole topology, only the ACL (a list of rules) or only the group (a mapping). Raise
+    InvalidTopology with all structural errors. The daemon runs the semantic checks later, because they need
+    the rest of the topology.
     """
     source = read_source(path)
     data = _entry(source.data, section, name)
@@ -41,22 +42,22 @@ def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) ->
     if shape.topology is None or shape.findings:
         raise InvalidTopology(in_order(shape.findings))
     place = data.place if isinstance(data, MarkedDict | MarkedList) else source.place
-    lines = tuple(one.line for one in data.places) if isinstance(data, MarkedList) else ()
+    lines = tuple(rule_place.line for rule_place in data.places) if isinstance(data, MarkedList) else ()
     return PolicyChange(section, name, getattr(shape.topology, section)[name], str(place), lines)
 
 
 def read_source(path: FilePath) -> Source:
-    """The data of a YAML or JSON file, with findings where it cannot be read."""
+    """Parse a YAML or JSON file, and return its data together with any errors."""
     source = Source(place_of_file(path))
-    read = read_text(path, source, SUFFIXES)
-    if read is None:
+    content = read_text(path, source, SUFFIXES)
+    if content is None:
         return source
-    text, format = read
+    text, format = content
     return (read_json if format == "json" else read_yaml)(text, source.place.file)
 
 
 def _entry(data: Any, section: str, name: str) -> Any:
-    """The entry itself, or the one of that name where the file is a whole topology."""
+    """Return the ACL or group `name` if `data` is a whole topology. Otherwise return `data` unchanged."""
     if isinstance(data, MarkedDict) and section in data:
         entries = data[section]
         return entries.get(name) if isinstance(entries, MarkedDict) else None
@@ -64,9 +65,9 @@ def _entry(data: Any, section: str, name: str) -> Any:
 
 
 def _around(data: Any, section: str, name: str, place: Place) -> MarkedDict:
-    """A topology that has only this entry."""
-    entries, whole = MarkedDict(place), MarkedDict(place)
+    """Wrap one ACL or group in a minimal topology, so that the model can validate it."""
+    entries, topology_data = MarkedDict(place), MarkedDict(place)
     entries.put(name, data, place)
-    whole.put("name", "entry", place)
-    whole.put(section, entries, place)
-    return whole
+    topology_data.put("name", "entry", place)
+    topology_data.put(section, entries, place)
+    return topology_data

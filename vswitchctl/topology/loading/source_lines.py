@@ -1,4 +1,4 @@
-"""Maps the paths of a checked topology to the paths and lines that the user wrote."""
+"""Maps each part of a validated topology back to its key path and line in the user's file."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from vswitchctl.topology.short_forms import Expansion
 
 
 class Placing:
-    """Finds the source of each part of a topology.
+    """Finds the file and line that define each part of a topology.
 
-    The topology differs from the file in three ways: the short forms are expanded, malformed links are left
+    The topology differs from the file in three ways. Shorthand syntax is expanded, malformed links are left
     out, and the model adds uplinks and the links of VLAN interfaces.
     """
 
@@ -32,28 +32,36 @@ class Placing:
         return place_of(self._expansion.data, self._in_long_form(path), self._file)
 
     def findings(self, issues: Iterable[Issue]) -> Iterator[Finding]:
-        """Yield the issues with the lines and the paths that they have in the file.
+        """Yield each validation issue with its line and key path in the user's file.
 
-        A mistake in a node with `hosts` causes the same issue on every host. Only the first is reported.
+        A mistake in a node with a `hosts` key causes the same issue on every host. Such an issue is reported
+        only once.
         """
         reported: set[tuple[Path, str, str]] = set()
         for issue in issues:
             long_form = self._in_long_form(issue.path)
             path = self._expansion.written_path(long_form)
-            at = place_of(self._expansion.data, long_form, self._file)
+            position = place_of(self._expansion.data, long_form, self._file)
             if path != long_form and path[2:3] == ("hosts",):
                 if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
-                    path = (*path[:2], *issue.path[2:])  # The uplink has the keys of its LAN.
-                    at = place_of(self._expansion.data, path, self._file)
+                    # A generated uplink copies its settings from the LAN node, so the issue is reported at
+                    # the LAN node.
+                    path = (*path[:2], *issue.path[2:])
+                    position = place_of(self._expansion.data, path, self._file)
                 if (path, issue.severity, issue.remedy) in reported:
                     continue
                 reported.add((path, issue.severity, issue.remedy))
             yield Finding(
-                issue.severity, at.file, at.line, path_text(path), issue.message, self._remedy(issue)
+                issue.severity,
+                position.file,
+                position.line,
+                path_text(path),
+                issue.message,
+                self._remedy(issue),
             )
 
     def _remedy(self, issue: Issue) -> str:
-        """Return the issue's remedy, adapted to a file that writes `hosts` as a list of names.
+        """Return the suggested fix for an issue, adapted to a file that writes `hosts` as a list of names.
 
         A host in such a list cannot have a key such as `address`, so the user must first write a mapping.
         """
@@ -73,7 +81,7 @@ class Placing:
 
 
 def _made_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, int]:
-    """Map each uplink that stands for a link between a bridge and a LAN to the number of that link."""
+    """Map each uplink that was generated from a bridge-to-LAN link to the index of that link."""
     return {
         end: number
         for number, link in enumerate(topology.links)
@@ -83,6 +91,6 @@ def _made_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, i
 
 
 def _vlan_interface(link: Link) -> Path:
-    """Return the path of the VLAN interface that an implied link belongs to."""
+    """Return the key path of the VLAN interface for which the link was generated."""
     node, interface = split_end(link.ends[0])
     return ("nodes", node, "interfaces", interface)

@@ -1,4 +1,4 @@
-"""The keys that each mapping of a topology file may have, and hints for unknown keys."""
+"""Lists the valid keys of each mapping in a topology file, and suggests fixes for unknown keys."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
     (Group, "tenant"): "remove the key, because a group belongs to the tenant of its members",
     **{(model, "hosts"): _NODE_HOSTS for model in NODE_KINDS.values() if "host" in model.model_fields},
 }
-"""Remedies for keys that users expect from other programs, or write in the wrong place."""
+"""The suggested fixes for keys that users know from other programs or write in the wrong place."""
 
 
 def keys_at(loc: Path) -> tuple[str, ...] | None:
@@ -79,20 +79,26 @@ def keys_at(loc: Path) -> tuple[str, ...] | None:
 
 
 def short_keys(model: type[BaseModel]) -> tuple[str, ...]:
-    """Return the keys that a file may have in addition to the model's fields. See `short_forms`."""
+    """Return the shorthand keys that a file may use in addition to the model's fields (see `short_forms`)."""
     if model in (Lan, Overlay):
         return "hosts", "bridge_prefix", "bridge"
     return ("bridge",) if model is Interface or model in NODE_KINDS.values() else ()
 
 
 def unknown_key_remedy(loc: Path, key: str) -> str:
-    """Return the remedy for an unknown key of the mapping at pydantic's location."""
+    """Suggest a fix for an unknown key. `loc` is pydantic's location of the mapping that has the key."""
     hint = _HINTS.get((_model_at(loc), key))
     if hint is not None:
         return hint
-    known = keys_at(loc) or ()
-    near = nearest(key, known)
-    return f"did you mean '{near}'?" if near else f"the valid keys are {', '.join(known)}" if known else ""
+    valid_keys = keys_at(loc) or ()
+    suggestion = nearest(key, valid_keys)
+    return (
+        f"did you mean '{suggestion}'?"
+        if suggestion
+        else f"the valid keys are {', '.join(valid_keys)}"
+        if valid_keys
+        else ""
+    )
 
 
 def _model_at(loc: Path) -> type[BaseModel] | None:
