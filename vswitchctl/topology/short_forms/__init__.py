@@ -1,8 +1,8 @@
-"""Expands the short forms of a topology file into the long form. The model accepts only the long form.
+"""Expands the shorthand syntax (short forms) of a topology file into the long form.
 
-The expansion runs before the shape check, on data that is marked with line numbers. The expansion never
-changes its input, because YAML aliases share their data. Everything that the expansion adds is marked with
-the line of the short form.
+The model accepts only the long form, so the expansion runs before model validation. The expansion never
+changes its input, because YAML aliases share their data. Each generated value gets the line number of the
+shorthand that produced it.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ __all__ = ["Expansion", "expand"]
 
 
 def expand(data: MarkedDict, *, partial: bool = False) -> Expansion:
-    """Return the long form of a document, with the errors in its short forms.
+    """Expand the shorthand syntax of a document, and return the result together with any errors.
 
-    If `partial` is true, the document is a part of a stored topology, so it may name bridges that it lacks.
+    If `partial` is true, the document is only a part of a stored topology, and may refer to bridges that are
+    defined elsewhere.
     """
     expansion = Expansion(data)
     expand_name_lists(expansion)

@@ -18,7 +18,7 @@ BRIDGE_KINDS: Final = ("bridge", "linux-bridge")
 
 
 class BridgeKey(NamedTuple):
-    """One `bridge` key. `bridge` is None if the key has an error."""
+    """The value and the file position of one `bridge` key. `bridge` is None if the value is invalid."""
 
     bridge: str | None
     origin: Origin
@@ -33,31 +33,31 @@ class NodeKeys:
 
 
 Resolver = Callable[[BridgeKey], str | None]
-"""Returns the bridge that a key names. Returns None after it has reported why there is no such bridge."""
+"""A function that resolves a `bridge` key to a bridge name, or reports an error and returns None."""
 
 _Links = Mapping[str, Collection[str]]
-"""Maps each link end to the opposite ends of its links."""
+"""Maps each node or interface to the nodes or interfaces that it is linked to."""
 
 
 def take_bridge_keys(expansion: Expansion) -> dict[str, NodeKeys]:
-    """Remove the `bridge` keys from the document, and return them for each node that has any."""
+    """Remove the `bridge` keys from the document, and return the removed keys grouped by node."""
     keys_by_node = {}
     for name, node in expansion.entries("nodes"):
-        keys, rest = NodeKeys(), node
+        keys, stripped_node = NodeKeys(), node
         if KEY in node:
-            keys.of_node, rest = _read_key(expansion, node, ("nodes", name)), node.without(KEY)
+            keys.of_node, stripped_node = _read_key(expansion, node, ("nodes", name)), node.without(KEY)
         interfaces = node.get("interfaces")
         for interface_name, interface in interfaces.items() if isinstance(interfaces, MarkedDict) else ():
             if not isinstance(interface, MarkedDict) or KEY not in interface:
                 continue
-            if rest["interfaces"] is interfaces:
-                rest = copy_of(rest)
-                rest["interfaces"] = copy_of(rest["interfaces"])
-            rest["interfaces"][interface_name] = interface.without(KEY)
+            if stripped_node["interfaces"] is interfaces:
+                stripped_node = copy_of(stripped_node)
+                stripped_node["interfaces"] = copy_of(stripped_node["interfaces"])
+            stripped_node["interfaces"][interface_name] = interface.without(KEY)
             if key := _read_key(expansion, interface, ("nodes", name, "interfaces", interface_name)):
                 keys.of_interfaces[interface_name] = key
-        if rest is not node:
-            expansion.replace("nodes", name, rest)
+        if stripped_node is not node:
+            expansion.replace("nodes", name, stripped_node)
             keys_by_node[name] = keys
     return keys_by_node
 
@@ -83,8 +83,8 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
     if not keys_by_node:
         return
     links = defaultdict[str, dict[str, None]](dict)
-    for end, other in expansion.linked_ends():
-        links[end][other] = None
+    for end, peer in expansion.linked_ends():
+        links[end][peer] = None
 
     def resolved(key: BridgeKey) -> BridgeKey:
         bridge = None if key.bridge is None else resolve(key)
@@ -92,23 +92,23 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
             expansion.omit_link()
         return key._replace(bridge=bridge)
 
-    for name, written in keys_by_node.items():
+    for name, written_keys in keys_by_node.items():
         node = expansion.data["nodes"][name]
-        of_node = resolved(written.of_node) if written.of_node else None
+        node_key = resolved(written_keys.of_node) if written_keys.of_node else None
         keys = NodeKeys(
-            of_node, {interface: resolved(key) for interface, key in written.of_interfaces.items()}
+            node_key, {interface: resolved(key) for interface, key in written_keys.of_interfaces.items()}
         )
         if not is_name(name) or node.get("kind") not in tuple(NODE_KINDS):
-            expansion.omit_link()  # The shape check reports the node.
+            expansion.omit_link()  # Model validation reports the node's invalid name or kind later.
         elif node["kind"] in ENDPOINT_KINDS:
             _link_interfaces(expansion, name, node.get("interfaces"), keys, links)
-        elif of_node and of_node.bridge and of_node.bridge not in links[name]:
-            expansion.add_link(name, of_node.bridge, of_node.origin)
-            links[of_node.bridge][name] = None
+        elif node_key and node_key.bridge and node_key.bridge not in links[name]:
+            expansion.add_link(name, node_key.bridge, node_key.origin)
+            links[node_key.bridge][name] = None
 
 
 def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: NodeKeys, links: _Links) -> None:
-    """Link each device of an endpoint. A VLAN interface uses the link of the device that carries it."""
+    """Link each interface of an endpoint to its bridge. A VLAN interface shares the link of its parent."""
     names = interfaces if isinstance(interfaces, MarkedDict) else {}
     devices = defaultdict[str, list[str]](list)
     for name in names:
@@ -119,17 +119,19 @@ def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: Nod
         if device in names and device not in members:
             continue  # This device is itself a VLAN interface, and VLANs cannot be nested.
         end = f"{node}:{device}"
-        own_keys = {name: keys.of_interfaces[name] for name in members if name in keys.of_interfaces}
-        deciding = own_keys.get(device) if device in names else next(iter(own_keys.values()), None)
-        deciding = deciding or keys.of_node
+        interface_keys = {name: keys.of_interfaces[name] for name in members if name in keys.of_interfaces}
+        effective_key = (
+            interface_keys.get(device) if device in names else next(iter(interface_keys.values()), None)
+        )
+        effective_key = effective_key or keys.of_node
         bridge = next(iter(links.get(end, ())), None)
-        if bridge is None and deciding is not None:
-            if deciding.bridge is None:
+        if bridge is None and effective_key is not None:
+            if effective_key.bridge is None:
                 continue
-            bridge = deciding.bridge
-            expansion.add_link(end, bridge, deciding.origin)
+            bridge = effective_key.bridge
+            expansion.add_link(end, bridge, effective_key.origin)
         bridges.add(bridge)
-        for name, key in own_keys.items():
+        for name, key in interface_keys.items():
             if key.bridge not in (None, bridge):
                 expansion.report(key.origin, *_conflict(node, name, device, bridge))
                 expansion.omit_link()
@@ -151,7 +153,7 @@ def _warn_of_unused(expansion: Expansion, node: str, key: BridgeKey, *, has_inte
 
 
 def _conflict(node: str, interface: str, device: str, bridge: str | None) -> tuple[str, str]:
-    """Return the message and the remedy for a key that contradicts the link of its device."""
+    """Return the error message and suggested fix for a `bridge` key that conflicts with an existing link."""
     end = shown(f"{node}:{interface}")
     if interface == device:
         message = f"interface {end} is already linked to node {shown(bridge)} under 'links'"

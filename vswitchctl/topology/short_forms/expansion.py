@@ -1,4 +1,7 @@
-"""The state of one expansion: the long form so far, the errors, and the origin of each added entity."""
+"""Holds the state that is needed while the shorthand syntax of a topology file is expanded.
+
+The state consists of the expanded data, the errors, and the origin of each generated entry.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +22,14 @@ _NAME: Final = re.compile(NAME)
 
 
 class Origin(NamedTuple):
-    """The path and the line of a short form in the file."""
+    """The key path and the file position of a shorthand key, such as `bridge` or `hosts`."""
 
     path: Path
     place: Place
 
 
 def is_name(value: object) -> TypeGuard[str]:
-    """Return whether the value is a valid name of an entity."""
+    """Return whether the value is a valid name for a node, a host or another part of a topology."""
     return isinstance(value, str) and len(value) <= MAX_NAME_LENGTH and bool(_NAME.fullmatch(value))
 
 
@@ -39,10 +42,10 @@ def copy_of(mapping: MarkedDict) -> MarkedDict:
 
 
 class Expansion:
-    """A document whose short forms are being expanded.
+    """A topology document whose shorthand syntax is being expanded.
 
-    `data` is the long form. `broken` names the entities that could not be added because of an error, in the
-    form of `Shape.broken`, so that later checks do not report the consequences of that error.
+    `data` is the expanded document. `broken` names the entries that could not be generated because of an
+    error, in the format of `Shape.broken`. Later checks use `broken` to suppress follow-up errors.
     """
 
     def __init__(self, written: MarkedDict) -> None:
@@ -52,11 +55,11 @@ class Expansion:
         self.broken: set[str] = set()
         self.too_large = False
         self.origins: dict[Path, Path] = {}
-        """Maps the path of each added entity or key to the path of the short form that it comes from."""
+        """Maps the path of each generated entry or key to the path of the shorthand that produced it."""
         self._guesses = 0
 
     def report(self, origin: Origin, message: str, remedy: str, severity: Severity = "error") -> None:
-        """Add an error or a warning about a short form."""
+        """Add an error or a warning about the shorthand key at `origin`."""
         file, line = origin.place
         if len(self.findings) < MAX_FINDINGS:
             self.findings.append(Finding(severity, file, line, path_text(origin.path), message, remedy))
@@ -64,12 +67,15 @@ class Expansion:
             self.findings.append(Finding("error", file, 0, "", *TOO_MANY_ERRORS))
 
     def suggest(self, name: str, known: Collection[str], introduction: str) -> str:
-        """Return a hint for an unknown name. The number of hints is limited, because each takes time."""
+        """Suggest valid names for an unknown name.
+
+        The search is slow, so the number of suggestions is limited.
+        """
         self._guesses += 1
         return one_of(name, known, introduction) if self._guesses <= MOST_GUESSES else ""
 
     def entries(self, section: str) -> list[tuple[str, MarkedDict]]:
-        """Return the entries of a section that are mappings. The shape check reports the other entries."""
+        """Return the entries of a section that are mappings. Model validation reports the other entries."""
         entries = self.data.get(section)
         if not isinstance(entries, MarkedDict):
             return []
@@ -91,7 +97,7 @@ class Expansion:
                     yield second, first
 
     def add_link(self, first: str, second: str, origin: Origin) -> None:
-        """Append a link after the file's own links, so that the file's links keep their numbers."""
+        """Append a generated link after the user's links, so that the user's links keep their indexes."""
         links = self._own_links(origin.place)
         if links is not None:
             self.origins["links", len(links)] = origin.path
@@ -102,7 +108,7 @@ class Expansion:
         self.broken.add("links/omitted")
 
     def _own_links(self, place: Place) -> MarkedList | None:
-        """Return a list of the links that may be changed, or None if the section is malformed."""
+        """Return a modifiable copy of the `links` section, or None if the section is malformed."""
         written: Any = self.data.get("links")
         if written is not self.written.get("links"):
             return written if isinstance(written, MarkedList) else None
@@ -119,5 +125,5 @@ class Expansion:
         return links
 
     def written_path(self, path: Path) -> Path:
-        """Translate a path of the long form to the path of what the user wrote."""
+        """Translate a key path in the expanded document to the matching path in the user's file."""
         return self.origins.get(path[:2]) or self.origins.get(path[:3]) or path

@@ -1,4 +1,4 @@
-"""Expands `hosts` on a LAN or an overlay: each of the hosts gets a bridge that is linked to the node."""
+"""Expands the `hosts` key of a LAN or overlay node into one linked bridge on each listed host."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def bridge_name(host: str, prefix: str = DEFAULT_PREFIX) -> str:
 
 
 class HostBridges:
-    """The bridges of a document by host, including the bridges that the expansion adds."""
+    """Tracks the bridges of each host, both declared in the file and generated from `hosts` keys."""
 
     def __init__(self, expansion: Expansion) -> None:
         self._expansion = expansion
         hosts = expansion.data.get("hosts")
         self.hosts: Mapping[str, object] = hosts if isinstance(hosts, MarkedDict) else {}
         self.incomplete = "hosts/*" in expansion.broken or not isinstance(hosts, MarkedDict | None)
-        """Whether bridges may be missing because of an error that has been reported."""
+        """This flag is true if bridges may be missing because of an error that is reported separately."""
         self.added = defaultdict[str, dict[str, MarkedDict]](dict)
         """Maps each LAN or overlay to the bridges that were added for it."""
         self._nodes = dict(expansion.entries("nodes"))
@@ -70,10 +70,10 @@ class HostBridges:
         return self._host_of.get(self._full_names.get(bridge, bridge))
 
     def bridges_for(self, node: str, host: str, prefix: str | None, origin: Origin) -> list[str]:
-        """Return the bridges of a host that may be linked to the node. Add a bridge if there is none."""
+        """Return the host's bridges that could be linked to `node`, adding a bridge if the host needs one."""
         label = host or self._expansion.data.get("name")
         if not is_name(label):
-            self.incomplete = True  # The shape check reports the name.
+            self.incomplete = True  # Model validation reports the invalid name later.
             return []
         name = bridge_name(label, prefix or DEFAULT_PREFIX)
         if self._host_of.get(name) != host:
@@ -93,7 +93,7 @@ class HostBridges:
         self.incomplete = True
         other_host = self._host_of.get(name)
         if other_host == HOME:
-            return  # A later check reports that the bridge is on no host.
+            return  # The existing bridge has no `host` key, and a later check reports that error.
         owner = f"a bridge of host {shown(other_host)}" if other_host else "another node"
         message = (
             f"cannot add the bridge '{name}' for {_describe(host)}, because the name is already used by "
@@ -137,20 +137,21 @@ class HostBridges:
 
     def _suggest(self, name: str) -> str:
         host = name.removeprefix(DEFAULT_PREFIX)
-        own = self._declared.get(host) or [self._full_names.get(DEFAULT_PREFIX + host, "")]
-        if host in self.hosts and len(own) == 1 and own[0]:
-            return f"the bridge of host {shown(host)} is named {shown(own[0])}"
+        host_bridges = self._declared.get(host) or [self._full_names.get(DEFAULT_PREFIX + host, "")]
+        if host in self.hosts and len(host_bridges) == 1 and host_bridges[0]:
+            return f"the bridge of host {shown(host)} is named {shown(host_bridges[0])}"
         return self._expansion.suggest(name, self._names, "the bridges are")
 
 
 def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys]) -> HostBridges:
     """Add the bridges and the links that the `hosts` keys of LANs and overlays stand for."""
     bridges = HostBridges(expansion)
-    wanted: list[tuple[str, str, list[str], Origin]] = []
+    planned_links: list[tuple[str, str, list[str], Origin]] = []
     vlans = 0
     for name, node in expansion.entries("nodes"):
         if node.get("kind") not in SPANNING_KINDS:
-            bridges.incomplete |= "hosts" in node  # The shape check reports the key or the kind.
+            # A `hosts` key is invalid on this kind of node. Model validation reports the error later.
+            bridges.incomplete |= "hosts" in node
             continue
         if "hosts" not in node and "bridge_prefix" not in node:
             continue
@@ -160,15 +161,16 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
             continue
         hosts = _read_hosts(expansion, name, node, bridges)
         vlans += len(hosts) * _count_vlans(node)
-        if len(wanted) + len(hosts) > MAX_HOST_LINKS or vlans > MAX_UPLINK_VLANS:
+        if len(planned_links) + len(hosts) > MAX_HOST_LINKS or vlans > MAX_UPLINK_VLANS:
             _report_too_many(expansion, Origin(("nodes", name, "hosts"), node.places["hosts"]), vlans)
             bridges.incomplete = True
             continue
-        wanted += [
-            (name, host, bridges.bridges_for(name, host, prefix, at), at) for host, at in hosts.items()
+        planned_links += [
+            (name, host, bridges.bridges_for(name, host, prefix, origin), origin)
+            for host, origin in hosts.items()
         ]
-    if wanted:
-        _link_bridges(expansion, wanted, _connected_hosts(expansion, keys_by_node, bridges))
+    if planned_links:
+        _link_bridges(expansion, planned_links, _connected_hosts(expansion, keys_by_node, bridges))
         _insert_bridges(expansion, bridges.added)
     if bridges.incomplete:
         expansion.omit_link()
@@ -229,7 +231,10 @@ def _read_prefix(expansion: Expansion, name: str, node: MarkedDict, bridges: Hos
 
 
 def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: HostBridges) -> dict[str, Origin]:
-    """Return the hosts that the `hosts` key of a node names. A file without hosts has the one host HOME."""
+    """Return the hosts that the `hosts` key of a node names.
+
+    If the file declares no hosts, `hosts: all` refers to the single implicit host HOME.
+    """
     value = node.get("hosts")
     if value is None:
         return {}
@@ -256,7 +261,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
 def _connected_hosts(
     expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], bridges: HostBridges
 ) -> set[tuple[str, str | None]]:
-    """Return the pairs of a node and a host that the file already connects, by a link or by an uplink."""
+    """Return the (node, host) pairs that the file already connects with a link or an uplink."""
     lan_of = {
         name: node["lan"]
         for name, node in expansion.entries("nodes")
@@ -264,7 +269,7 @@ def _connected_hosts(
     }
     pairs = list(expansion.linked_ends())
     pairs += [(name, keys.of_node.bridge or "") for name, keys in keys_by_node.items() if keys.of_node]
-    return {(lan_of.get(end, end), bridges.host_of(other)) for end, other in pairs}
+    return {(lan_of.get(end, end), bridges.host_of(peer)) for end, peer in pairs}
 
 
 def _link_bridges(
@@ -288,7 +293,7 @@ def _link_bridges(
 
 
 def _insert_bridges(expansion: Expansion, added: Mapping[str, Mapping[str, MarkedDict]]) -> None:
-    """Put the added bridges before the node that they were added for."""
+    """Insert each generated bridge into `nodes`, just before the LAN or overlay that needs the bridge."""
     declared: MarkedDict = expansion.data["nodes"]
     nodes = MarkedDict(declared.place)
     for name, node in declared.items():

@@ -14,11 +14,11 @@ _EXAMPLES: Final = {
     "hosts": ("[hv1, hv2]", "{hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}"),
     "tenants": ("[shop, lab]", "{shop: {description: the web shop}}"),
 }
-"""Each section as a list and as a mapping."""
+"""Error messages use these examples, which show each section as a list and as a mapping."""
 
 
 def expand_name_lists(expansion: Expansion) -> None:
-    """Replace each list of names by a mapping whose entries have no keys."""
+    """Convert `hosts` and `tenants` from lists of names to mappings with empty settings for each name."""
     for section, (as_list, _) in _EXAMPLES.items():
         value = expansion.data.get(section)
         if value is None:
@@ -45,7 +45,7 @@ def expand_name_lists(expansion: Expansion) -> None:
 
 
 def read_names(expansion: Expansion, value: MarkedList | str, origin: Origin) -> dict[str, Origin] | None:
-    """Return the names in a list with their origins, or None if an item is not a string.
+    """Return the names in a list with their file positions, or None if an item is not a string.
 
     A single name is treated as a list that contains only that name.
     """

@@ -1,4 +1,7 @@
-"""Adds the short forms to the JSON Schema, which is derived from the model and so has only the long form."""
+"""Adds the shorthand syntax to the JSON Schema of topology files.
+
+The schema is generated from the model, which does not include the shorthand syntax.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ _PREFIX: Final = (
 
 
 def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
-    """Change the schema so that it accepts the short forms. `name` is the schema of a name."""
+    """Extend `schema` in place to accept the shorthand syntax. `name` is the JSON Schema for valid names."""
     definitions = schema["$defs"]
     names = {"type": "array", "items": name, "uniqueItems": True}
     for key, description in _SECTIONS.items():

@@ -14,8 +14,8 @@ _PLACEHOLDER: Final = "unnamed"
 def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
     """Assign the file's only tenant to each network, endpoint and router that names no tenant.
 
-    If `partial` is true, the document's name is not the name of its topology, so the function does not create
-    a tenant with that name.
+    A file without tenants gets a tenant that is named after the topology. If `partial` is true, no tenant is
+    created, because a partial document does not contain the topology's real name.
     """
     owned = [
         (section, name, entry)
@@ -37,7 +37,10 @@ def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
 
 
 def _only_tenant(expansion: Expansion, *, may_add: bool) -> str | None:
-    """Return the file's only tenant, or None. `may_add` allows a new tenant with the topology's name."""
+    """Return the name of the file's only tenant, or None if the file does not have exactly one tenant.
+
+    If the file has no tenants and `may_add` is true, first create a tenant with the topology's name.
+    """
     data = expansion.data
     tenants = data.get("tenants")
     if "tenants/*" in expansion.broken or not isinstance(tenants, MarkedDict | None):

@@ -1,4 +1,4 @@
-"""Checks that the long form of a short file is within the size limits of a file."""
+"""Checks that a topology still fits the file size limits after its shorthand syntax is expanded."""
 
 from __future__ import annotations
 
