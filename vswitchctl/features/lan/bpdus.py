@@ -1,4 +1,7 @@
-"""Ports by which BPDUs of spanning tree come in, as switches noted them (`openflow_apps/lan/bpdus.py`)."""
+"""Report the ports that receive spanning tree BPDUs.
+
+The bridges record these ports in learned flows (see `openflow_apps/lan/bpdus.py`).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,11 @@ _PORT = re.compile(rf"{OUT_PORT.field.name}=(0x[0-9a-f]+|\d+)")
 
 
 class BpduPort(NamedTuple):
-    """behind: the uplink or 'node:interface' that sends them. source: 'file:line'."""
+    """A bridge port that receives spanning tree BPDUs.
+
+    `behind` is the uplink or the 'node:interface' that is connected to the port. `source` is the 'file:line'
+    that declares this uplink or interface.
+    """
 
     topology: str
     entity: str
@@ -31,7 +38,7 @@ class BpduPort(NamedTuple):
 
     @property
     def text(self) -> str:
-        """A sentence without its full stop."""
+        """Return a sentence that describes where the BPDUs come from, without a final full stop."""
         if self.uplink:
             return f"the switch behind uplink {self.entity} runs spanning tree (the uplink receives BPDUs)"
         return (
@@ -47,7 +54,10 @@ REMEDY = (
 
 
 def bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow]]) -> Iterator[BpduPort]:
-    """read: a bridge's flows of the table, among others."""
+    """Yield the ports of this host that have received BPDUs.
+
+    `read` returns the flows of a bridge. Flows outside the BPDU table are ignored.
+    """
     for bridge in sorted(names.bridges):
         for flow in read(bridge):
             if table_id(flow.key) != BPDUS.id:
@@ -64,16 +74,20 @@ def bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow]]) -
 
 
 def findings(found: Iterable[BpduPort]) -> Iterator[FindingView]:
-    """Findings for `doctor`. Most physical switches send BPDUs, so those are as they should be."""
-    for one in found:
+    """Yield a `doctor` result for each port that receives BPDUs.
+
+    BPDUs on an uplink cause no warning, because most physical switches send BPDUs.
+    """
+    for port in found:
         yield FindingView(
-            area="switch", check="spanning tree", level="ok" if one.uplink else "warning", found=one.text,
-            remedy="" if one.uplink else REMEDY, topology=one.topology, entity=one.entity, source=one.source,
+            area="switch", check="spanning tree", level="ok" if port.uplink else "warning", found=port.text,
+            remedy="" if port.uplink else REMEDY, topology=port.topology, entity=port.entity,
+            source=port.source,
         )  # fmt: skip
 
 
 def report_bpdus(ports: Sequence[BpduPort]) -> Detection:
-    """Return an event and a result of `doctor` for each port that receives BPDUs."""
+    """Return an event and a `doctor` result for each port that receives BPDUs."""
     return Detection(
         events={("bpdu", port.topology, port.entity, port.bridge): _event(port) for port in ports},
         findings=lambda _: findings(ports),

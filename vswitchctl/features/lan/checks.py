@@ -1,4 +1,4 @@
-"""Checks of physical LANs: which uplinks lead to one, by which VLAN tags, and by which two it would loop."""
+"""Validate the physical LANs of a topology: their uplinks, their VLAN tags and possible loops."""
 
 from __future__ import annotations
 
@@ -33,31 +33,34 @@ def uplinks_lead_there(subject: Subject) -> Iterator[Issue]:
 
 
 def links_make_uplinks(subject: Subject) -> Iterator[Issue]:
-    """A link between a LAN and a bridge was replaced by an uplink, where it can be."""
+    """Report each link to a LAN that could not be converted into an uplink.
+
+    The valid links between a LAN and a bridge have been replaced by uplinks before this check runs.
+    """
     for wired in subject.wired:
-        for end, node, other in wired.nodes:
+        for end, node, partner_name in wired.nodes:
             if not isinstance(node, Lan):
                 continue
-            partner = subject.topology.nodes.get(other)
+            partner = subject.topology.nodes.get(partner_name)
             if not isinstance(partner, Bridge):
-                message = f"LAN '{end}' is linked to '{other}', which is not an Open vSwitch bridge"
+                message = f"LAN '{end}' is linked to '{partner_name}', which is not an Open vSwitch bridge"
                 yield Issue(wired.path, message, "link the LAN to a node with 'kind: bridge'")
             elif node.interface is None:
                 message = (
-                    f"bridge '{other}' is linked to LAN '{end}', but the LAN does not specify which host "
-                    "interface connects to it"
+                    f"bridge '{partner_name}' is linked to LAN '{end}', but the LAN does not specify which "
+                    "host interface connects to it"
                 )
                 yield Issue(wired.path, message, f"add 'interface: DEVICE' to LAN '{end}'")
             else:
                 message = (
-                    f"this link creates an uplink named '{end}-{other}', but another node already has that "
-                    "name"
+                    f"this link creates an uplink named '{end}-{partner_name}', but another node already has "
+                    "that name"
                 )
                 yield Issue(wired.path, message, "rename the conflicting node or the LAN")
 
 
 def vlans_agree(subject: Subject) -> Iterator[Issue]:
-    """On a LAN a network has one VLAN tag, and a tag stands for one network."""
+    """Check that networks and VLAN tags map one-to-one on each physical LAN."""
     tags: dict[tuple[str | None, str], int] = {}
     networks: dict[tuple[str | None, int], str] = {}
     nodes = subject.topology.nodes.items()
@@ -66,75 +69,83 @@ def vlans_agree(subject: Subject) -> Iterator[Issue]:
     for name, lan, trunk in (*lans, *uplinks):
         for network, vlan in trunk.items() if lan not in (None, SEPARATE) else ():
             path = ("nodes", name, "trunk", network)
-            tag, known = tags.setdefault((lan, network), vlan), networks.setdefault((lan, vlan), network)
+            tag, tagged_network = (
+                tags.setdefault((lan, network), vlan),
+                networks.setdefault((lan, vlan), network),
+            )
             if tag != vlan:
                 message = (
                     f"network '{network}' cannot use VLAN {vlan} on LAN '{lan}', because it already uses "
                     f"VLAN {tag}. A network can have only one VLAN ID on each LAN"
                 )
                 yield Issue(path, message, f"use VLAN {tag}, or specify another LAN")
-            elif known != network:
-                message = f"VLAN {vlan} on LAN '{lan}' is already used by network '{known}'"
+            elif tagged_network != network:
+                message = f"VLAN {vlan} on LAN '{lan}' is already used by network '{tagged_network}'"
                 yield Issue(path, message, "give each network on the LAN a different VLAN tag")
 
 
 def uplinks_share(subject: Subject) -> Iterator[Issue]:
-    """Warn of two uplinks of a network that may be a loop, or of which one is not used."""
+    """Warn if two uplinks of a network may form a loop, or if an uplink would carry no traffic."""
     wires, nodes = subject.wires, subject.topology.nodes
-    leading = defaultdict[str, dict[str, str]](dict)
+    uplinks_by_network = defaultdict[str, dict[str, str]](dict)
     for name, node in nodes.items():
         if not isinstance(node, Uplink):
             continue
         for network in node.trunk if node.network is None else (node.network,):
             lan = wires.lans.get(network, {}).get(name, "")
-            first = wires.members(network).get((wires.attached.get(network, {}).get(name, ""), lan), name)
-            others = leading[network]
-            if first != name:
+            used_uplink = wires.members(network).get(
+                (wires.attached.get(network, {}).get(name, ""), lan), name
+            )
+            earlier_uplinks = uplinks_by_network[network]
+            if used_uplink != name:
                 message = (
-                    f"uplink '{name}' carries no traffic of network '{network}', because uplink '{first}' "
-                    "already connects to the same LAN"
+                    f"uplink '{name}' carries no traffic of network '{network}', because uplink "
+                    f"'{used_uplink}' already connects to the same LAN"
                 )
                 remedy = (
                     f"remove the uplink, or write 'lan: {SEPARATE}' if the uplink connects to a different LAN"
                 )
                 yield Issue(("nodes", name), message, remedy, "warning")
-            elif lan not in others.values() and (other := _perhaps_same(node, nodes, others)):
+            elif lan not in earlier_uplinks.values() and (
+                other_uplink := _perhaps_same(node, nodes, earlier_uplinks)
+            ):
                 message = (
-                    f"network '{network}' also uses uplink '{other}', which causes a loop if both uplinks "
-                    "connect to the same LAN"
+                    f"network '{network}' also uses uplink '{other_uplink}', which causes a loop if both "
+                    "uplinks connect to the same LAN"
                 )
                 remedy = (
                     "if both uplinks connect to one LAN, give them the same value for the key 'lan'. "
                     f"Otherwise, write 'lan: {SEPARATE}' on each uplink"
                 )
                 yield Issue(("nodes", name), message, remedy, "warning")
-            others[name] = lan or f"uplink {name}"
+            earlier_uplinks[name] = lan or f"uplink {name}"
 
 
 def tags_imply_one(subject: Subject) -> Iterator[Issue]:
-    """Warn of uplinks that only their VLAN tags say are on one LAN, though their hosts have tunnels, too.
+    """Warn if uplinks are assumed to share a LAN only because their VLAN tags are equal.
 
-    If that is wrong, frames between them are lost, which a tunnel would have carried.
+    The warning applies to hosts that are also connected by tunnels. If the assumption is wrong, the hosts
+    lose frames that a tunnel would have delivered.
     """
     wires, nodes = subject.wires, subject.topology.nodes
-    joined = components((a, b) for a, b, _ in wires.trunks)
-    part = {name: number for number, names in enumerate(joined) for name in names}
-    told = set[frozenset[str]]()
+    connected_switches = components((a, b) for a, b, _ in wires.trunks)
+    component_of = {name: number for number, names in enumerate(connected_switches) for name in names}
+    reported_groups = set[frozenset[str]]()
     for network, lans in wires.lans.items():
         groups = defaultdict[tuple[str, int], list[str]](list)
         for uplink, lan in lans.items():
             node, switch = nodes[uplink], wires.attached[network][uplink]
-            if isinstance(node, Uplink) and node.lan is None and switch in part:
-                groups[lan, part[switch]].append(uplink)
+            if isinstance(node, Uplink) and node.lan is None and switch in component_of:
+                groups[lan, component_of[switch]].append(uplink)
         for (lan, _), uplinks in groups.items():
-            if len(uplinks) < 2 or frozenset(uplinks) in told:
+            if len(uplinks) < 2 or frozenset(uplinks) in reported_groups:
                 continue
-            told.add(frozenset(uplinks))
-            first, *others = uplinks
+            reported_groups.add(frozenset(uplinks))
+            first, *other_uplinks = uplinks
             message = (
-                f"uplinks '{first}' and '{others[0]}' both use VLAN {lan.partition(':')[2]} for network "
-                f"'{network}', so vswitchctl assumes that they share a LAN. The network's frames travel "
-                "between the two hosts over that LAN instead of a tunnel"
+                f"uplinks '{first}' and '{other_uplinks[0]}' both use VLAN {lan.partition(':')[2]} for "
+                f"network '{network}', so vswitchctl assumes that they share a LAN. The network's frames "
+                "travel between the two hosts over that LAN instead of a tunnel"
             )
             remedy = (
                 "if the uplinks share a LAN, set the same 'lan' on both uplinks. If they connect to "
@@ -144,7 +155,10 @@ def tags_imply_one(subject: Subject) -> Iterator[Issue]:
 
 
 def _perhaps_same(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[str]) -> str | None:
-    """Another uplink that may lead to the same LAN, as one of the two names none."""
+    """Return an uplink from `others` that may connect to the same LAN as `uplink`, or None.
+
+    Two uplinks may share a LAN if either uplink has no `lan` key.
+    """
     if uplink.lan is None:
         return next(iter(others), None)
     unnamed = (name for name in others if isinstance(node := nodes[name], Uplink) and node.lan is None)

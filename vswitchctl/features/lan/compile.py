@@ -1,4 +1,8 @@
-"""Compiles gateways on physical LANs: MACs and heartbeats at each uplink, and which host answers. Pure."""
+"""Compile the router gateways on physical LANs.
+
+The steps compute the gateway MAC addresses and the heartbeat ports of each uplink. They also decide whether
+this host is the active gateway host.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +30,18 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 def heartbeat_end(uplink: str) -> str:
-    """What the port with the heartbeats of an uplink leads to. No end has a name with two colons."""
+    """Return the pseudo endpoint name that identifies the heartbeat port of an uplink.
+
+    The name cannot clash with a real endpoint, because no endpoint name contains two colons.
+    """
     return f"{uplink}::heartbeat"
 
 
 def heartbeats(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
-    """(uplink, its bridge) of those that send heartbeats on this host. here: its part of the topology."""
+    """Yield (uplink, bridge) for each uplink of this host that sends heartbeats.
+
+    `here` is the part of the topology that runs on this host.
+    """
     if any(isinstance(node, Uplink) for node in here.nodes.values()) and topology.routers:
         links = wires(topology)
         for uplink, network in lan_gateways(topology, links).watched.items():
@@ -41,7 +51,11 @@ def heartbeats(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """A gateway at an uplink of a bridge. before: see `LanGateway`."""
+    """The location of a network's gateway: a bridge and an uplink of that bridge.
+
+    `before` contains the heartbeat IDs of the uplinks that precede this uplink in the failover order.
+    `before` is None if the gateway can never become active on this uplink.
+    """
 
     bridge: str
     uplink: str
@@ -50,7 +64,7 @@ class _Place:
 
 
 class LanPlan:
-    """The gateways on LANs at all uplinks of some bridges."""
+    """The plan of the LAN gateways and heartbeat ports for the uplinks of the given bridges."""
 
     def __init__(
         self,
@@ -65,7 +79,10 @@ class LanPlan:
         orders, watched = lan_gateways(topology, links)
         self._places = [
             _Place(
-                bridge, uplink, network, _before(topology.name, uplink, [u for u in order if u in attached])
+                bridge,
+                uplink,
+                network,
+                _before(topology.name, uplink, [candidate for candidate in order if candidate in attached]),
             )
             for network, order in orders.items()
             for attached in [paths[network].attached]
@@ -91,7 +108,7 @@ class LanPlan:
             memberships[bridge, heartbeat_end(uplink)].append(membership)
 
     def gateways(self, bridge: str, ofports: PortNumbers) -> Iterator[LanGateway]:
-        """The gateways at the uplinks of a bridge that have a number."""
+        """Yield the gateways on a bridge's uplinks. Skip uplinks without an OpenFlow port number."""
         for place in self._places:
             ofport = ofports.get((bridge, place.uplink))
             if place.bridge == bridge and ofport is not None:
@@ -115,10 +132,10 @@ class LanPlan:
         )
 
     def watches(self, bridge: str, ofports: PortNumbers) -> Iterator[LanWatch]:
-        """The ports with heartbeats of a bridge."""
-        for uplink, (at, network) in self.watched.items():
+        """Yield a `LanWatch` for each heartbeat port of a bridge."""
+        for uplink, (uplink_bridge, network) in self.watched.items():
             numbers = ofports.get((bridge, heartbeat_end(uplink))), ofports.get((bridge, uplink))
-            if at == bridge and None not in numbers:
+            if uplink_bridge == bridge and None not in numbers:
                 mac = mac_number(self._topology.lan_gateway_mac(network, uplink))
                 owner = Owner(self._topology.name, f"nodes/{uplink}")
                 yield LanWatch(owner, self._tags[network], numbers[0] or 0, numbers[1] or 0, mac)
@@ -143,18 +160,18 @@ def _add_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str]]) -> 
 
 
 def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> None:
-    """Add the ports of an uplink's heartbeats: the two ends of a patch on one bridge.
+    """Add a pair of patch ports to a bridge for the heartbeats of an uplink.
 
-    Open vSwitch sends and hears them at the first, and the flows of the second lead to the uplink, which
-    may be a bond.
+    Open vSwitch sends and receives the heartbeats on the first port. Flows connect the second port to the
+    uplink, which may be a bond.
     """
     if (bridge, uplink) not in builder.ports:
         return
     owner = Owner(builder.topology.name, f"nodes/{uplink}")
     first, second = (device_name(builder.topology.name, uplink, f"{bridge}::{end}") for end in "ab")
-    number = mark(builder.topology.name, uplink)
+    heartbeat_id = mark(builder.topology.name, uplink)
     builder.add_port(bridge, heartbeat_end(uplink), second, OvsPortSpec(owner, "patch", first))
-    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=number)
+    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=heartbeat_id)
 
 
 @step(forwarding_plan, nat_plan)
@@ -163,7 +180,7 @@ def _lan_plan(plan: ForwardingPlan, nats: NatPlan) -> LanPlan:
 
 
 ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
-"""The marks of the hosts whose heartbeats arrive at an uplink, by the uplink's bridge and port number."""
+"""Maps the bridge and port number of an uplink to the IDs of the heartbeats that the uplink receives."""
 
 
 @step(host_wiring, port_numbers, HEARTBEATS, compare=True)
@@ -190,7 +207,11 @@ def _standby_gateways(
 def bridge_gateways(
     standby: Mapping[str, Sequence[LanGateway]], received: ReceivedHeartbeats
 ) -> dict[str, tuple[LanGateway, ...]]:
-    """Return the gateways of each bridge. A gateway is active if all hosts before this host are silent."""
+    """Return the gateways of each bridge, each marked as active or standby.
+
+    A gateway is active if this host receives no heartbeats from any host that precedes it in the failover
+    order.
+    """
 
     def with_role(bridge: str, gateway: LanGateway) -> LanGateway:
         alive = received.get((bridge, gateway.ofport), frozenset())
@@ -214,7 +235,10 @@ def _active_addresses(
     nats: Mapping[str, Sequence[SwitchNat]],
     received: ReceivedHeartbeats,
 ) -> frozenset[AnsweredGateway]:
-    """Return the gateways and outer addresses of this host. The daemon announces each new entry."""
+    """Return the gateway addresses and outside NAT addresses that are active on this host.
+
+    The daemon announces each new entry on the physical LAN.
+    """
     return frozenset(
         entry
         for bridge, gateways in by_bridge.items()
@@ -258,18 +282,22 @@ def _vlan_responders(
 
 @step(LAYOUT, host_wiring)
 def _lan_uplinks(topology: Topology, wiring: Wiring) -> dict[PortKey, tuple[str, str, str]]:
-    """The uplinks to LANs of several hosts that are ports here."""
+    """Return the ports of this host's uplinks that connect to a LAN that several hosts share."""
     uplinks = {name for name, node in topology.nodes.items() if type(node) is Uplink}
     if not uplinks:
         return {}
-    here = {
+    local_ports = {
         end: (bridge, wiring.bonds.get((bridge, end), key))
         for (bridge, end), key in wiring.ports.items()
         if end in uplinks
     }
-    lans = wires(topology).lans.values() if here else ()
+    lans = wires(topology).lans.values() if local_ports else ()
     shared = {uplink for uplinks in lans for uplink in uplinks}
-    return {key: (topology.name, *pair(bridge, end)) for end, (bridge, key) in here.items() if end in shared}
+    return {
+        key: (topology.name, *pair(bridge, end))
+        for end, (bridge, key) in local_ports.items()
+        if end in shared
+    }
 
 
 HOOKS = CompileHooks(

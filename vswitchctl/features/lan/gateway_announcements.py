@@ -1,10 +1,12 @@
-"""Gratuitous ARP and unsolicited neighbour advertisements of gateways that this host answers for on a LAN.
+"""Announce this host's active gateways on a physical LAN.
 
-Neighbours have the MAC of the host that answered them. So the host that answers now announces itself whenever
-it takes over, and whenever another host comes or goes, as some neighbours may still send to that one.
+The announcements are gratuitous ARP packets and unsolicited neighbour advertisements. Devices on the LAN
+cache the MAC address of the host that replied to them. The active host therefore announces a gateway when it
+takes over. The active host also announces the gateway when another host appears or disappears, because some
+devices may still send to that host.
 
-What other hosts have it translate (NAT) is sent to MACs from which no packet comes. Physical switches flood
-to MACs that they have not seen, so RARP announcements repeat where these are.
+Other hosts send their NAT traffic to MAC addresses that never appear as a source address. Physical switches
+flood frames for unknown MAC addresses, so the active host regularly announces these addresses with RARP.
 """
 
 from __future__ import annotations
@@ -30,7 +32,10 @@ REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
 """A gateway is announced at once, and again 1 second and 3 seconds after the change."""
 
 REFRESH_INTERVAL: Final = 60.0
-"""Physical switches forget a MAC address after 300 seconds, which is the default of IEEE 802.1Q (8.8.3)."""
+"""The seconds between two announcements of the MAC addresses that NAT uses.
+
+By default, physical switches forget a MAC address after 300 seconds (IEEE 802.1Q, section 8.8.3).
+"""
 
 
 class ActiveGateways(AnnouncementSource[AnsweredGateway]):

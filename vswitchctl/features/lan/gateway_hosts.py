@@ -1,7 +1,7 @@
-"""Gateways on physical LANs: the host that answers for their addresses there, and its standbys. Pure.
+"""Choose the active host and the standby hosts of each gateway on a physical LAN.
 
-Hosts hear each other's heartbeats on the LAN itself. So each decides by what it hears, without a database:
-the first of a fixed order that is there answers. In a LAN that is cut in two each part has a gateway.
+The hosts exchange heartbeats on the LAN, so each host can decide without a database. The first live host in a
+fixed failover order is the active host. If the LAN splits in two, each part gets an active host.
 """
 
 from __future__ import annotations
@@ -19,16 +19,19 @@ from vswitchctl.topology.graph.physical_lans import is_lan
 from vswitchctl.topology.queries.routing import routed_subnets
 
 MAX_ANSWERING = 8
-"""Maximum number of hosts that may answer for a gateway. Each sends heartbeats, and Open vSwitch hears at
-most 256 of a LAN (CFM_MAX_RMPS in lib/cfm.c)."""
+"""The maximum number of hosts in the failover order of a gateway.
+
+Each of these hosts sends heartbeats, and Open vSwitch tracks at most 256 senders on a LAN (CFM_MAX_RMPS in
+lib/cfm.c).
+"""
 
 
 class LanGateways(NamedTuple):
-    """Which hosts answer for gateways on physical LANs, and which send heartbeats.
+    """The failover orders of the gateways on physical LANs, and the uplinks that send heartbeats.
 
-    orders: network -> its uplinks to a LAN, first the one that answers while it is there. Those behind
-    MAX_ANSWERING, and those that send no heartbeats, never do. watched: uplink -> the network by which it
-    sends and hears heartbeats.
+    `orders` maps each network to at most MAX_ANSWERING uplinks, with the preferred uplink first. The gateway
+    never becomes active on any other uplink. `watched` maps each uplink to the network in which the uplink
+    sends and receives heartbeats.
     """
 
     orders: Mapping[str, tuple[str, ...]]
@@ -36,7 +39,7 @@ class LanGateways(NamedTuple):
 
 
 def lan_gateways(topology: Topology, links: Wires) -> LanGateways:
-    """The order of the hosts that answer for each gateway on a LAN."""
+    """Compute the failover order of each gateway on a LAN, and choose the heartbeat networks."""
     routed = {
         network: uplinks
         for network, uplinks in links.lans.items()
@@ -49,23 +52,26 @@ def lan_gateways(topology: Topology, links: Wires) -> LanGateways:
 
 
 def mark(topology: str, uplink: str) -> int:
-    """The number that the heartbeats of an uplink have."""
+    """Return the ID that identifies the heartbeats of an uplink."""
     return _number(topology, uplink) >> 2 or 1
 
 
 def _order(
     topology: Topology, network: str, uplinks: Collection[str], watched: Mapping[str, str]
 ) -> tuple[str, ...]:
-    """The same few hosts for all networks, each in an order of its own: so they share the work.
+    """Return the uplinks on which a network's gateway can become active, in failover order.
 
-    All of them hear each other.
+    All networks prefer the same few hosts, but each network sorts these hosts differently to spread the load.
+    All chosen uplinks receive each other's heartbeats.
     """
     all_uplinks = sorted(uplinks, key=lambda uplink: _number(topology.name, uplink))
     counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)
-    heard_by = min(counts, key=lambda name: (-counts[name], name), default=None)
-    few = [uplink for uplink in all_uplinks if heard_by and watched.get(uplink) == heard_by][:MAX_ANSWERING]
-    few = few or all_uplinks[:1]
-    return tuple(sorted(few, key=lambda uplink: _number(topology.name, network, uplink)))
+    heartbeat_network = min(counts, key=lambda name: (-counts[name], name), default=None)
+    candidates = [
+        uplink for uplink in all_uplinks if heartbeat_network and watched.get(uplink) == heartbeat_network
+    ][:MAX_ANSWERING]
+    candidates = candidates or all_uplinks[:1]
+    return tuple(sorted(candidates, key=lambda uplink: _number(topology.name, network, uplink)))
 
 
 def _number(*words: str) -> int:
@@ -73,22 +79,28 @@ def _number(*words: str) -> int:
 
 
 def _watched(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    """One network for all uplinks on a physical LAN, the one that most carry, and another for the rest."""
+    """Choose the network in which each uplink sends and receives heartbeats.
+
+    On each physical LAN, the network that the most uplinks carry is chosen first. The choice is repeated for
+    the uplinks that do not carry that network.
+    """
     places = placement(topology)
     import networkx as nx
 
-    joined = nx.Graph(
+    graph = nx.Graph(
         (uplink, lan)
         for uplinks in routed.values()
         for uplink, lan in uplinks.items()
         if not is_switch(places.get(uplink, ""))
     )
-    found = dict[str, str]()
-    for group in nx.connected_components(joined):
-        left = set(itertools.filterfalse(is_lan, group))
-        while left:
-            counts = Counter({network: len(left & uplinks.keys()) for network, uplinks in routed.items()})
+    heartbeat_networks = dict[str, str]()
+    for group in nx.connected_components(graph):
+        unassigned = set(itertools.filterfalse(is_lan, group))
+        while unassigned:
+            counts = Counter(
+                {network: len(unassigned & uplinks.keys()) for network, uplinks in routed.items()}
+            )
             network = min(counts, key=lambda name: (-counts[name], name))
-            found |= dict.fromkeys(left & routed[network].keys(), network)
-            left -= routed[network].keys()
-    return found
+            heartbeat_networks |= dict.fromkeys(unassigned & routed[network].keys(), network)
+            unassigned -= routed[network].keys()
+    return heartbeat_networks

@@ -1,4 +1,4 @@
-"""The gateways that a host has, and the hosts with which it shares each of them on a physical LAN."""
+"""List the gateways of a host, together with their failover peers on physical LANs."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ class Candidate(NamedTuple):
 class Gateway(NamedTuple):
     """The gateway of a network on this host.
 
-    `bridges` are the bridges of this host that route for it. `own` is set if this host can become the active
-    gateway host on a LAN. `peers` are then the other candidates, whose heartbeats arrive in the network
-    `heartbeat_network`.
+    `bridges` are the local bridges that route the network's packets. `own` is set if this host can become the
+    active gateway host on a LAN. In that case, `peers` are the other candidates, and their heartbeats arrive
+    in the network `heartbeat_network`.
     """
 
     network: str
@@ -38,7 +38,10 @@ class Gateway(NamedTuple):
 
 
 def gateways_of(topology: Topology, host: str, home: str) -> Iterator[Gateway]:
-    """Return the gateways of a topology on a host. `home` is the host of a topology that names no hosts."""
+    """Yield the gateways that a topology has on a host.
+
+    If the topology declares no hosts, all of its nodes run on the host `home`.
+    """
     links, hosts = wires(topology), daemons(topology)
     orders, watched = lan_gateways(topology, links)
 
@@ -47,7 +50,7 @@ def gateways_of(topology: Topology, host: str, home: str) -> Iterator[Gateway]:
 
     @cache
     def used_uplinks(network: str) -> frozenset[str]:
-        """Return the uplinks that the spanning tree does not block. The others carry no heartbeats."""
+        """Return the uplinks that the spanning tree does not block. Blocked uplinks carry no heartbeats."""
         return frozenset[str]().union(*entries(topology, network, links).values())
 
     for network, router in links.routers.items():

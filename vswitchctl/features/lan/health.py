@@ -1,4 +1,4 @@
-"""Observe physical LANs: uplinks with one device, VLANs, gateways, loops and spanning tree BPDUs."""
+"""Observe the health of physical LANs: unbonded uplinks, VLANs, gateways, loops and BPDUs."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _UPLINK_FAULTS = {
 
 
 def judge_uplink(uplink: UplinkPlace, state: LinkState) -> HealthView:
-    """Return the health of an uplink with one device."""
+    """Return the health of an uplink that consists of a single network device."""
     if state is LinkState.UP:
         return uplink_view(uplink)(health=Health.OK)
     return uplink_view(uplink)(
@@ -47,7 +47,11 @@ def _judge_if_single(
 
 
 def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
-    """Detect both faults together, because a loop looks like a duplicate MAC address until it is probed."""
+    """Detect loops in physical LANs and duplicate MAC addresses.
+
+    One detector handles both faults, because a loop looks like a duplicate MAC address until a probe confirms
+    the loop.
+    """
     names, macs = sources.read_names(), sources.mac_table.macs
     learned, refused = macs(MacQuery(kind="learned")), macs(MacQuery(kind="refused"))
     probes = LoopProbes(names.host, sources.read_intent, sources.loop)

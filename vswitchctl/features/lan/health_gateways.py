@@ -21,17 +21,19 @@ from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
 from vswitchctl.time_scale import scaled
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
-"""The observer waits this many seconds for the heartbeats of a peer that was not missing at the last
-observation. Open vSwitch needs up to 700 ms to report the first heartbeats after an apply."""
+"""The seconds to wait for the heartbeats of a gateway peer that is newly missing.
+
+Open vSwitch needs up to 700 ms to report the first heartbeats after a topology is applied.
+"""
 
 ReceivedHeartbeats = Mapping[int, Collection[int]]
-"""Maps the mark of each uplink of this host to the marks that the uplink receives."""
+"""Maps the heartbeat ID of each local uplink to the heartbeat IDs that the uplink receives."""
 
 
 class GatewayObserver:
-    """Reads the heartbeats from the result of the last reconcile pass.
+    """Derives the health of gateways from the heartbeats that the last reconcile pass saw.
 
-    Each change in the received heartbeats starts a new pass.
+    This data is current, because each change in the received heartbeats starts a new pass.
     """
 
     def __init__(self, loop: LoopHandle) -> None:
@@ -42,24 +44,28 @@ class GatewayObserver:
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
-        if generations != self._generations:  # The apply may have repaired a missing peer just now.
+        # A newly applied topology may have repaired a missing peer, so wait for all peers again.
+        if generations != self._generations:
             self._generations, self._missing = generations, frozenset()
         gateways = list(self._gateways(snapshot))
         last_pass = self._wait_for_heartbeats([gateway for _, gateway in gateways])
-        heard, answered = _heard(last_pass), {gateway.owner for gateway in last_pass.desired.answered}
+        heartbeats, active_gateways = (
+            _heard(last_pass),
+            {gateway.owner for gateway in last_pass.desired.answered},
+        )
         for topology, gateway in gateways:
-            if silent := [name for name in gateway.bridges if not self._has_session(name)]:
-                yield _without_switch(topology, gateway, snapshot.host, silent[0])
+            if disconnected := [name for name in gateway.bridges if not self._has_session(name)]:
+                yield _without_switch(topology, gateway, snapshot.host, disconnected[0])
             else:
-                is_active = Owner(topology.name, f"networks/{gateway.network}") in answered
+                is_active = Owner(topology.name, f"networks/{gateway.network}") in active_gateways
                 stopped = self._loop.snapshot().fact(IGNORED_HEARTBEATS)
-                yield judge_gateway(topology, gateway, heard, stopped, is_active)
+                yield judge_gateway(topology, gateway, heartbeats, stopped, is_active)
 
     def _has_session(self, bridge: str) -> bool:
         return self._loop.at(bridge).openflow.connected(bridge)
 
     def _gateways(self, snapshot: HealthSnapshot) -> Iterator[tuple[Topology, Gateway]]:
-        """Return the gateways whose bridges the last pass has configured."""
+        """Yield the gateways whose bridges the last reconcile pass has configured."""
         self._layouts = {
             name: self._layouts.get(name) or Latest(_layout, _layout_inputs)
             for name, stored in snapshot.intent.items()
@@ -80,8 +86,8 @@ class GatewayObserver:
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.snapshot()
         while True:
-            heard = _heard(progress.last_pass)
-            missing = frozenset(peer for gateway in gateways for peer in _silent_peers(gateway, heard))
+            heartbeats = _heard(progress.last_pass)
+            missing = frozenset(peer for gateway in gateways for peer in _silent_peers(gateway, heartbeats))
             seconds = deadline - time.monotonic()
             if missing <= self._missing or seconds <= 0 or self._loop.stopping:
                 self._missing = missing
@@ -99,8 +105,8 @@ def _layout_inputs(topology: Topology, host: str, home: str) -> tuple[object, ..
 
 def _heard(last_pass: Pass) -> ReceivedHeartbeats:
     ports = last_pass.desired.ovs.ports
-    heard = {} if last_pass.ovs is None else last_pass.ovs.heard
-    return {ports[key].heartbeat or 0: marks for key, marks in heard.items() if key in ports}
+    heartbeats = {} if last_pass.ovs is None else last_pass.ovs.heard
+    return {ports[key].heartbeat or 0: marks for key, marks in heartbeats.items() if key in ports}
 
 
 def _silent_peers(gateway: Gateway, heard: ReceivedHeartbeats) -> list[Candidate]:
@@ -127,9 +133,9 @@ def _without_switch(topology: Topology, gateway: Gateway, host: str, bridge: str
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: ReceivedHeartbeats, stopped: Collection[int], is_active: bool
 ) -> HealthView:
-    """Return the health of a gateway whose bridges work.
+    """Return the health of a gateway whose bridges all have an OpenFlow session.
 
-    `stopped` contains the marks of the peers whose daemon is not running.
+    `stopped` contains the heartbeat IDs of the peers whose daemon is not running.
     """
     view, own = _view(topology, gateway), gateway.own
     if own is None or not gateway.peers:
@@ -169,7 +175,7 @@ def judge_gateway(
             )
         )
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
-    # If this host receives heartbeats from any peer, its own uplink works and cannot be the cause.
+    # If any peer's heartbeats arrive, the local uplink works and cannot be the cause of the fault.
     suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
     causes = [
         cause for suspect in suspects for cause in uplink_causes(topology, suspect.host, suspect.uplink)

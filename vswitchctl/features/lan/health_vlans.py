@@ -22,21 +22,28 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 
 MAX_PEERS: Final = 4
-"""A host probes this many other hosts in each VLAN, so that the cost does not grow with the site."""
+"""A host probes at most this many peers in each VLAN, so the cost does not grow with the cluster."""
 
 MAX_PATHS: Final = 160
-"""A host with many VLANs probes fewer hosts in each, so that all probes can be repeated in time."""
+"""The target maximum of (VLAN, peer) pairs that a host probes.
+
+A host with many VLANs probes fewer peers in each VLAN, so that it can repeat all probes before the timeout.
+"""
 
 FIRST_TIMEOUT: Final = scaled(0.2)
 SECOND_TIMEOUT: Final = scaled(0.8)
-"""The timeout of the second round of probes. The observer repeats the probes that got no reply after it has
-asked the other hosts whether their switches should reply."""
+"""The timeout of the second round of VLAN probes, in seconds.
+
+The observer first asks the other hosts whether their switches are ready to reply. Then the observer repeats
+the probes that got no reply.
+"""
 
 
 def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
-    """Return the paths to probe. They lead to the hosts that follow this host in the order of their names.
+    """Choose the peer hosts that this host probes in each VLAN.
 
-    An uplink that a host has reported as down is left out, because that uplink is the fault.
+    The peers are the hosts that follow this host in alphabetical order. An uplink that is reported as down is
+    skipped, because its fault is already known.
     """
     if not stored.topology.hosts or not any(uplink.place == host for uplink in layout.uplinks.values()):
         return []
@@ -49,8 +56,11 @@ def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
     count = max(1, min(MAX_PEERS, MAX_PATHS // max(1, len(lans))))
     paths = []
     for (network, _), uplinks in lans.items():
-        others = {uplink.place: uplink for uplink in uplinks if uplink.place != host}
-        peers = [others[name] for name in sorted(others, key=lambda name: (name < host, name))[:count]]
+        remote_uplinks = {uplink.place: uplink for uplink in uplinks if uplink.place != host}
+        peers = [
+            remote_uplinks[name]
+            for name in sorted(remote_uplinks, key=lambda name: (name < host, name))[:count]
+        ]
         paths += [VlanPath(network, own, peer) for own in uplinks if own.place == host for peer in peers]
     return paths
 
@@ -88,7 +98,10 @@ class VlanObserver:
                 yield view.model_copy(update={"source": source})
 
     def _probe(self, snapshot: HealthSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
-        """Return whether each path works. A silent path is left out unless its peer should have replied."""
+        """Probe the VLAN paths, and return whether each path works.
+
+        A path without a reply is omitted from the result if the peer host may not be ready to reply.
+        """
         ofports = {} if snapshot.last_pass.ovs is None else snapshot.last_pass.ovs.ofports
         probe = partial(probe_paths, self._loop.openflow, ofports)
         results = {key: True for key, replied in probe(paths, FIRST_TIMEOUT).items() if replied}
@@ -108,7 +121,7 @@ class VlanObserver:
 
 
 def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:
-    """Check that this host has applied the topology, so that its switch passes the replies to the daemon."""
+    """Check that this host has installed the flows that pass VLAN probe replies to the daemon."""
     last_pass = snapshot.last_pass
     outcome = last_pass.outcomes.get(uplink.topology)
     return (
@@ -121,9 +134,9 @@ def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:
 
 
 def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> Iterator[HealthView]:
-    """Return the health of the VLANs of one uplink.
+    """Yield the health of the VLANs of one uplink.
 
-    Each peer that does not reply gets a separate view, which lists the possible causes for that peer.
+    Each peer host that does not reply gets a separate `HealthView`, which lists the possible causes.
     """
     by_network = defaultdict[str, list[VlanPath]](list)
     by_peer = defaultdict[str, list[VlanPath]](list)

@@ -1,4 +1,4 @@
-"""Send a frame out by uplinks that may have a loop behind them: see `features/lan/loops.py`."""
+"""Send probe frames through uplinks whose LAN may have a loop (see `features/lan/loops.py`)."""
 
 from __future__ import annotations
 
@@ -14,20 +14,23 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 
 class LoopProbes:
-    """Thread-safe. read: the topologies of this host."""
+    """A thread-safe sender of loop probes. `read` returns the topologies of this host."""
 
     def __init__(self, host: str, read: Callable[[], Intent], loop: LoopHandle) -> None:
         self._host, self._read, self._loop = host, read, loop
 
     def send(self, places: Iterable[UplinkNetwork]) -> None:
-        """One frame in each network of an uplink. Raises Unreachable."""
+        """Send one loop probe for each given pair of an uplink and a network.
+
+        Raise Unreachable if the switch cannot be reached.
+        """
         intent = self._read()
         for place in places:
             stored = intent.get(place.topology)
             tag = None if stored is None else stored.tags.get(place.network)
             if tag is not None:
-                nothing = probe_target_mac(place.topology)
-                mac = probe_mac(place.topology, self._host)
-                frame = loop_probe(mac_number(mac), mac_number(nothing))
+                target_mac = probe_target_mac(place.topology)
+                source_mac = probe_mac(place.topology, self._host)
+                frame = loop_probe(mac_number(source_mac), mac_number(target_mac))
                 frames = copies_to([place.ofport], tag, frame)
                 self._loop.at(place.bridge).openflow.send_frames(place.bridge, frames)

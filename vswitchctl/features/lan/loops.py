@@ -1,8 +1,9 @@
-"""Loops outside: frames that this host sends out by an uplink come back. Pure.
+"""Detect loops in physical LANs, which send this host's own frames back to the host.
 
-The first sign is a declared MAC of a bridge that is learned behind an uplink, too. A second machine with that
-MAC, such as a clone, gives the same. So the daemon sends a frame from a MAC that nothing else has: if the
-switch learns that behind an uplink, there is a loop. Without a sign nothing is sent.
+The first sign of a loop is that a bridge learns the MAC address of a local endpoint on an uplink. A second
+device with the same MAC address, such as a cloned VM, has the same effect. To distinguish the two cases, the
+daemon sends a probe from a unique MAC address. If the bridge learns that address on an uplink, the LAN has a
+loop. The daemon sends probes only after it has seen a sign of a loop.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ PROBE_INTERVAL: Final = scaled(10.0)
 """Seconds between two probes of an uplink, as long as there are signs of a loop."""
 
 MAX_EVIDENCE_AGE: Final = 2.5 * PROBE_INTERVAL
-"""A sign or probe that was seen so many seconds ago is of a loop that may be gone."""
+"""Evidence of a loop is ignored after this many seconds, because the loop may be gone."""
 
 
 class UplinkNetwork(NamedTuple):
-    """An uplink, in one of its networks, on a bridge of this host."""
+    """A pair of a local uplink and a network that the uplink carries."""
 
     topology: str
     network: str
@@ -41,14 +42,18 @@ class UplinkNetwork(NamedTuple):
 
 
 class OutsideLoop(NamedTuple):
-    """place: where the host's own frames come in. source: 'file:line' of the uplink."""
+    """A loop in a physical LAN.
+
+    `place` is the uplink and network through which this host's own frames return. `source` is the 'file:line'
+    that declares the uplink.
+    """
 
     place: UplinkNetwork
     source: str | None
 
     @property
     def text(self) -> str:
-        """A sentence without its full stop."""
+        """Return a sentence that describes the loop, without a final full stop."""
         return (
             f"the LAN behind uplink nodes/{self.place.uplink} has a loop: frames that this host sends in "
             f"network '{self.place.network}' come back through the uplink"
@@ -63,16 +68,20 @@ REMEDY: Final = (
 
 
 def suspects(found: Iterable[Duplicate], intent: Intent) -> frozenset[UplinkNetwork]:
-    """Uplinks by which a MAC of this host has come in lately."""
+    """Return the uplinks that have recently received frames from a local endpoint's MAC address."""
     return frozenset(
         place
-        for one in found
-        if (place := _place(one.seen, intent)) is not None and (one.seen.age or 0.0) < MAX_EVIDENCE_AGE
+        for duplicate in found
+        if (place := _place(duplicate.seen, intent)) is not None
+        and (duplicate.seen.age or 0.0) < MAX_EVIDENCE_AGE
     )
 
 
 def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[OutsideLoop]:
-    """views: of learned MACs, the probes among them."""
+    """Yield a loop for each uplink through which this host's loop probe has recently returned.
+
+    `views` are the learned MAC table entries, which include the source addresses of the probes.
+    """
     for view in views:
         place = _place(view, intent)
         if (
@@ -91,7 +100,10 @@ def _place(view: MacView, intent: Intent) -> UplinkNetwork | None:
 
 
 class MacFaults(NamedTuple):
-    """The faults that the MAC tables show. `duplicates` has only the duplicates that no loop explains."""
+    """The loops and duplicate MAC addresses that the MAC tables reveal.
+
+    `duplicates` omits the duplicate addresses that a loop has caused.
+    """
 
     duplicates: tuple[Duplicate, ...]
     loops: tuple[OutsideLoop, ...]
@@ -102,24 +114,29 @@ def find_mac_faults(
     learned: Sequence[MacView], refused: Sequence[MacView], intent: Intent, host: str
 ) -> MacFaults:
     """Distinguish loops from devices that use a duplicate MAC address."""
-    found = tuple(duplicates((*learned, *refused), intent))
-    looped = tuple(loops(learned, intent, host))
-    places = {one.place for one in looped}
-    left = tuple(one for one in found if _place(one.seen, intent) not in places)
-    return MacFaults(left, looped, suspects(found, intent))
+    all_duplicates = tuple(duplicates((*learned, *refused), intent))
+    confirmed_loops = tuple(loops(learned, intent, host))
+    places = {loop.place for loop in confirmed_loops}
+    real_duplicates = tuple(
+        duplicate for duplicate in all_duplicates if _place(duplicate.seen, intent) not in places
+    )
+    return MacFaults(real_duplicates, confirmed_loops, suspects(all_duplicates, intent))
 
 
 def findings(found: Iterable[OutsideLoop]) -> Iterator[FindingView]:
-    """Findings for `doctor`."""
-    for one in found:
+    """Yield a `doctor` error for each loop in a physical LAN."""
+    for loop in found:
         yield FindingView(
-            area="switch", check="loops", level="error", found=one.text, remedy=REMEDY,
-            topology=one.place.topology, entity=f"nodes/{one.place.uplink}", source=one.source,
+            area="switch", check="loops", level="error", found=loop.text, remedy=REMEDY,
+            topology=loop.place.topology, entity=f"nodes/{loop.place.uplink}", source=loop.source,
         )  # fmt: skip
 
 
 def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwork]], None]) -> Detection:
-    """Return the events and the results of `doctor`. `probe` sends a loop probe through each uplink."""
+    """Return the events and `doctor` results for loops and duplicate MAC addresses.
+
+    `probe` is a function that sends a loop probe through each suspected uplink.
+    """
     return Detection(
         events=duplicate_events(faults.duplicates),
         lasting_faults={("loop", *loop.place): _lasting_fault(loop) for loop in faults.loops},

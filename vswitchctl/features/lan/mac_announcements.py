@@ -1,7 +1,9 @@
-"""RARP announcements of MACs that enter a physical LAN by another uplink than before.
+"""Announce MAC addresses with RARP when their frames enter a physical LAN through a new uplink.
 
-Physical switches send to the uplink where they saw a MAC last. After a change of the relay, or once an uplink
-is back, its host takes no more frames for that MAC: a silent machine would get none until it ages out there.
+A physical switch sends frames to the uplink on which it last saw the destination MAC address. The correct
+uplink changes when another host starts to relay the traffic, or when a failed uplink recovers. The previous
+host then no longer accepts frames for the address. Without an announcement, an idle VM would receive nothing
+until the entry in the physical switch expires.
 """
 
 from __future__ import annotations
@@ -28,11 +30,11 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.graph.paths import Wires, entries, wires
 
 NO_WIRES = Wires({}, (), (), {}, {}, frozenset())
-"""Those of a topology where no uplinks can share a LAN: it costs nothing here."""
+"""An empty set of links, which avoids computing paths if a topology's uplinks cannot share a LAN."""
 
 
 class Entry(NamedTuple):
-    """An uplink by which a network's frames from a switch enter a physical LAN."""
+    """The uplink through which a switch sends the frames of a network into a physical LAN."""
 
     network: str
     switch: str
@@ -40,7 +42,7 @@ class Entry(NamedTuple):
 
 
 class LanEntries:
-    """All entries of a topology. Pure."""
+    """The uplinks through which the switches of a topology send their frames into physical LANs."""
 
     def __init__(self, stored: Stored) -> None:
         topology = self._topology = stored.topology
@@ -56,19 +58,20 @@ class LanEntries:
                 yield from (Entry(network, switch, uplink) for uplink in uplinks)
 
     def is_of(self, stored: Stored) -> bool:
-        """Whether nothing that decides on entries has changed since."""
+        """Check that the nodes, links, networks and link failures in `stored` are still the same."""
         before, now = (
-            (one.topology.nodes, one.topology.links, one.topology.networks) for one in (self.stored, stored)
+            (version.topology.nodes, version.topology.links, version.topology.networks)
+            for version in (self.stored, stored)
         )
         return same(before, now) and self.stored.failed == stored.failed
 
     def moved(self, former: LanEntries) -> list[Entry]:
-        """Entries of switches that had others before."""
-        had = {entry[:2] for entry in former.found}
-        return sorted(entry for entry in self.found - former.found if entry[:2] in had)
+        """Return the entries of the switches whose uplink to the LAN has changed since `former`."""
+        former_switches = {entry[:2] for entry in former.found}
+        return sorted(entry for entry in self.found - former.found if entry[:2] in former_switches)
 
     def macs(self, entry: Entry) -> Iterator[int]:
-        """The declared MACs on the entry's switch."""
+        """Yield the MAC addresses of the endpoints on the entry's switch and in the entry's network."""
         for end, switch in self._links.attached[entry.network].items():
             if switch == entry.switch and self._topology.interface(end) is not None:
                 yield mac_number(self._topology.endpoint_mac(end))

@@ -1,7 +1,8 @@
-"""Ask other hosts whether their switches should reply to VLAN probes.
+"""Ask other hosts whether their switches are ready to reply to VLAN probes.
 
-A host has the flows that reply only if it runs a release with VLAN probes and has applied the topology. The
-intent database cannot show that, because releases with and without VLAN probes share a version number.
+A host has the reply flows only if its release supports VLAN probes and the host has applied the topology. The
+intent database does not show this support, because releases with and without VLAN probes share a version
+number.
 """
 
 from __future__ import annotations
@@ -29,7 +30,11 @@ _PARTS: Final = Question(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT)
 
 @dataclass(frozen=True, slots=True)
 class PeerState:
-    """The reply of a host. `parts` maps the name of each topology to its state on that host."""
+    """The readiness of another host for VLAN probes.
+
+    `is_older` is true if the host's release does not support VLAN probes. `parts` maps the name of each
+    topology to its state on that host.
+    """
 
     is_older: bool = False
     parts: Mapping[str, PartView] = field(default_factory=dict)
@@ -44,7 +49,7 @@ class PeerState:
 
 
 class PeerReadiness:
-    """Asks the daemons of other hosts."""
+    """Asks the daemons of other hosts whether their switches are ready to reply to VLAN probes."""
 
     def __init__(self, peers: Peers | None) -> None:
         self._peers = peers
@@ -59,7 +64,7 @@ class PeerReadiness:
 
 
 def peer_state(health: Future[Reply], parts: Future[Reply]) -> PeerState:
-    """Return the state of a host from its replies, which may not have arrived."""
+    """Build a host's state from its API replies. Return an empty state if a reply has not arrived."""
     try:
         health.result(0).content.close()
         views = map(PartView.model_validate_json, parts.result(0).lines())

@@ -1,4 +1,4 @@
-"""Physical LANs that an apply makes several hosts share: what it warns of, and when it is refused. Pure."""
+"""Warn about or refuse a topology change that makes several hosts share a physical LAN."""
 
 from __future__ import annotations
 
@@ -14,18 +14,21 @@ from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph.paths import wires
 
 FIRST_WITH_LANS = (0, 2, 0)
-"""The first release in which hosts can always share a LAN. Only some builds of 0.1.0 could do so."""
+"""The first release that fully supports shared LANs. Only some builds of 0.1.0 support shared LANs."""
 
 _RELEASE = ".".join(map(str, FIRST_WITH_LANS))
 
 
 def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[str]:
-    """known: the topology as it is stored, if it is."""
+    """Warn about uplinks that had 'lan: separate' and will share a LAN after the change.
+
+    `known` is the stored version of the topology, or None if the topology is new.
+    """
     nodes = known.topology.nodes if known is not None else {}
-    apart = {name for name, node in nodes.items() if type(node) is Uplink and node.lan == SEPARATE}
-    for network, lans in wires(topology).lans.items() if apart else ():
-        counts = Counter(lans[name] for name in apart & lans.keys())
-        joined = sorted(name for name in apart & lans.keys() if counts[lans[name]] > 1)
+    separate_uplinks = {name for name, node in nodes.items() if type(node) is Uplink and node.lan == SEPARATE}
+    for network, lans in wires(topology).lans.items() if separate_uplinks else ():
+        counts = Counter(lans[name] for name in separate_uplinks & lans.keys())
+        joined = sorted(name for name in separate_uplinks & lans.keys() if counts[lans[name]] > 1)
         if joined:
             yield (
                 f"networks/{network}: vswitchctl will now assume that these uplinks are on the same "
@@ -56,7 +59,7 @@ def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: R
 
 
 def _sharing_beside_tunnels(topology: Topology) -> frozenset[str]:
-    """Hosts with an uplink to a LAN that others share, to which they have tunnels, too."""
+    """Return the hosts that are connected to other hosts by both tunnels and a shared physical LAN."""
     links = wires(topology)
     if not any(links.lans.values()):
         return frozenset()
@@ -65,15 +68,15 @@ def _sharing_beside_tunnels(topology: Topology) -> frozenset[str]:
         ends = [places.get(end, "") for end in (a, b) if not isinstance(topology.nodes[end], Overlay)]
         if len(ends) == 1 or ends[0] != ends[1]:
             tunnelled.update(ends)
-    found = set[str]()
+    affected_hosts = set[str]()
     for network, lans in links.lans.items():
-        sharing = defaultdict[str, set[str]](set)
+        hosts_by_lan = defaultdict[str, set[str]](set)
         for uplink, lan in lans.items():
-            sharing[lan].add(places.get(links.attached[network][uplink], ""))
-        for hosts in sharing.values():
+            hosts_by_lan[lan].add(places.get(links.attached[network][uplink], ""))
+        for hosts in hosts_by_lan.values():
             if len(hosts & tunnelled) > 1:
-                found |= hosts & tunnelled
-    return frozenset(found)
+                affected_hosts |= hosts & tunnelled
+    return frozenset(affected_hosts)
 
 
 HOOKS = PlanHooks(refuse_in_cluster=refuse_hosts_without_lans, change_warnings=shared_lan_warnings)

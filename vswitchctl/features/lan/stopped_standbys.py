@@ -1,7 +1,8 @@
-"""Standby hosts of gateways on physical LANs that cannot take over, as their daemon is stopped.
+"""Find the standby gateway hosts that cannot take over because their daemon is stopped.
 
-Open vSwitch sends a host's heartbeats without its daemon, too. So the next hosts in line would wait for it in
-vain. They ask the daemon that is to take over, and where it does not answer, the host counts as silent.
+Open vSwitch keeps sending a host's heartbeats while the daemon is stopped. The later hosts in the failover
+order would therefore wait forever for that host to take over. To prevent this, each later host contacts the
+daemon that should take over. If the daemon does not reply, the heartbeats of its host are ignored.
 """
 
 from __future__ import annotations
@@ -21,32 +22,38 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.worker import Worker
 
 RECHECK_SECONDS: Final = scaled(3.0)
-"""How often a stopped daemon is asked again."""
+"""The seconds between two attempts to contact the stopped daemon of a standby host."""
 
 
 class StoppedStandbys(Worker, Watcher):
-    """Asks after each pass in which other heartbeats were heard than before. Thread-safe."""
+    """A thread-safe worker that checks the standby hosts whenever the received heartbeats change."""
 
     def __init__(
         self, host: str, read: Callable[[], Intent], loop: LoopHandle, answers: Callable[[str], bool]
     ) -> None:
-        """host: this one. answers: whether another host's daemon does; may block for some seconds."""
+        """Create the worker for the local host, whose name is `host`.
+
+        `answers` checks whether another host's daemon replies, and may block for several seconds.
+        """
         super().__init__("checks of standby hosts", self._look)
         self._host, self._read, self._loop, self._answers = host, read, loop, answers
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`."""
+        """Wake the worker if the received heartbeats have changed since the previous reconcile pass."""
         if _heard(before) != _heard(after):
             self.wake()
 
     def _look(self) -> float | None:
-        """The worker's task: returns seconds until the next turn."""
-        heard, found = _heard(self._loop.snapshot().last_pass), set[int]()
-        for stored in self._read().values() if heard else ():
+        """Make the reconcile loop ignore the heartbeats of standby hosts whose daemon is stopped.
+
+        Return the seconds until the next check, or None if no daemon is stopped.
+        """
+        received_ids, ignored_ids = _heard(self._loop.snapshot().last_pass), set[int]()
+        for stored in self._read().values() if received_ids else ():
             if stored.topology.routers:
-                found.update(stopped(stored.topology, self._host, heard, self._answers))
-        self._loop.submit(IGNORED_HEARTBEATS, frozenset(found))
-        return RECHECK_SECONDS if found else None
+                ignored_ids.update(stopped(stored.topology, self._host, received_ids, self._answers))
+        self._loop.submit(IGNORED_HEARTBEATS, frozenset(ignored_ids))
+        return RECHECK_SECONDS if ignored_ids else None
 
 
 def _heard(one: Pass) -> frozenset[int]:
@@ -56,21 +63,22 @@ def _heard(one: Pass) -> frozenset[int]:
 def stopped(
     topology: Topology, host: str, heard: Collection[int], answers: Callable[[str], bool]
 ) -> Iterator[int]:
-    """The heartbeats of hosts that should take over a gateway before this one, and have no daemon.
+    """Yield the heartbeat IDs of the hosts that should take over a gateway but have no running daemon.
 
-    The first host of an order needs none: it answers as before.
+    Only the hosts that precede `host` in the failover order are checked. The first host in the order needs no
+    daemon, because its switch already serves the gateway.
     """
-    places, asked = placement(topology), dict[str, bool]()
+    places, daemon_replies = placement(topology), dict[str, bool]()
     for order in lan_gateways(topology, wires(topology)).orders.values():
         hosts = [places.get(uplink, "") for uplink in order]
-        before = order[: hosts.index(host)] if host in hosts else ()
-        if not before or mark(topology.name, before[0]) in heard:
+        earlier_uplinks = order[: hosts.index(host)] if host in hosts else ()
+        if not earlier_uplinks or mark(topology.name, earlier_uplinks[0]) in heard:
             continue
-        for uplink in before:
+        for uplink in earlier_uplinks:
             if mark(topology.name, uplink) in heard:
                 standby = places[uplink]
-                if standby not in asked:
-                    asked[standby] = answers(standby)
-                if asked[standby]:
+                if standby not in daemon_replies:
+                    daemon_replies[standby] = answers(standby)
+                if daemon_replies[standby]:
                     break
                 yield mark(topology.name, uplink)

@@ -1,4 +1,4 @@
-"""Send VLAN probes, and collect their replies. `openflow_apps/lan/vlan_probe.py` has the frames."""
+"""Send VLAN probes, and collect the replies. `openflow_apps/lan/vlan_probe.py` builds the frames."""
 
 from __future__ import annotations
 
@@ -19,10 +19,13 @@ from vswitchctl.time_scale import scaled
 
 ROUND_INTERVAL: Final = scaled(0.05)
 MAX_PROBES_PER_ROUND: Final = 40
-"""The replies of a round must fit the burst of the switch's meter for packet-ins, which is 50 packets."""
+"""The maximum number of VLAN probes that are sent at once.
+
+The replies must fit into the burst size of the switch's packet-in meter, which is 50 packets.
+"""
 
 MIN_ATTEMPTS: Final = 3
-"""A path counts as silent only after this many probes have been lost."""
+"""A VLAN path counts as broken only after this many probes have been lost."""
 
 
 class VlanPath(NamedTuple):
@@ -38,7 +41,7 @@ class VlanPath(NamedTuple):
 
     @property
     def key(self) -> PathKey:
-        """Return a value that changes whenever the path needs other flows."""
+        """Return a key for the VLAN path that changes whenever the path needs different flows."""
         peer_vid = self.peer.node.trunk.get(self.network)
         return (
             self.uplink.topology,
@@ -57,10 +60,11 @@ PathKey = tuple[str, str, PortKey, int | None, str, PortKey, int | None]
 def probe_paths(
     openflow: OpenFlowDriver, ofports: Mapping[PortKey, int], paths: Collection[VlanPath], timeout: float
 ) -> dict[PathKey, bool]:
-    """Return whether each path has replied. A path without a reliable result is left out.
+    """Probe the VLAN paths, and return whether each path got a reply. Omit unreliable results.
 
-    A lost probe counts only if a local probe that was sent after it has come back. So a busy daemon or a
-    stopped switch does not look like a missing VLAN.
+    Each batch of probes is followed by a control probe that the local switch returns directly. A probe counts
+    as lost only if this control probe has returned. A busy daemon or a stopped switch is therefore not
+    mistaken for a missing VLAN.
     """
     tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
     local_probes: dict[bytes, list[bytes]] = {}
