@@ -1,4 +1,4 @@
-"""Checks of networks in libvirt, and of the policy of NICs that join them there."""
+"""Validate the libvirt names of networks, and the ACLs and QoS profiles of their port groups."""
 
 from __future__ import annotations
 
@@ -13,15 +13,18 @@ from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 
 
 def names(subject: Subject) -> Iterator[Issue]:
-    """Two networks have different names in libvirt; one without a name there has no port groups."""
-    seen: dict[str, str] = {}
-    for name, known_as in libvirt_names(subject.topology).items():
-        if known_as in seen:
-            message = f"the libvirt name '{known_as}' is already used by network '{seen[known_as]}'"
+    """Check that libvirt names are unique, and that each network with port groups has a libvirt name."""
+    network_by_name: dict[str, str] = {}
+    for name, libvirt_name in libvirt_names(subject.topology).items():
+        if libvirt_name in network_by_name:
+            message = (
+                f"the libvirt name '{libvirt_name}' is already used by network "
+                f"'{network_by_name[libvirt_name]}'"
+            )
             yield Issue(
                 ("networks", name, "libvirt"), message, "choose another libvirt name with 'libvirt: NAME'"
             )
-        seen.setdefault(known_as, name)
+        network_by_name.setdefault(libvirt_name, name)
     for name, network in subject.topology.networks.items():
         if network.portgroups and network.libvirt is None:
             message = (
@@ -36,7 +39,7 @@ def names(subject: Subject) -> Iterator[Issue]:
 
 
 def policy(subject: Subject) -> Iterator[Issue]:
-    """The ACLs and the rate profile of a port group are checked as those of an interface with them."""
+    """Check the ACLs and the QoS profile of each port group with the same rules as for an interface."""
     for name, network in subject.topology.networks.items():
         for group_name, group in network.portgroups.items():
             member = Placed(

@@ -24,21 +24,23 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLE_INTERVAL = 0.05
-"""The check waits this many seconds after a pass, so that it does not slow down the plugging of a NIC."""
+"""The seconds between a reconcile pass and the MTU check, so that the check does not delay a new NIC."""
 
 
 class DeviceMtus(Worker, Watcher):
-    """Corrects the MTUs after each reconcile pass, in a thread of its own.
+    """Corrects the MTUs of bridges and TAP devices after each reconcile pass, in a separate thread.
 
-    A TAP device from outside our libvirt networks never gets a smaller MTU than it had originally, because
-    its VM may depend on that MTU. Such a device gets its original MTU back when it is released.
+    If a TAP device is not in a libvirt network that vswitchctl defined, its MTU is never set below the
+    original value, because the VM may depend on that value. The device gets its original MTU back when
+    vswitchctl releases it.
     """
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
         self._read_intent = read_intent
         self._loop = loop
         self._adjustable_nics = Latest(_adjustable_nics)
-        self._original_mtus: dict[tuple[str, str], int] = {}  # by domain UUID and TAP device
+        # The keys of the original MTUs are pairs of a domain UUID and a TAP device name.
+        self._original_mtus: dict[tuple[str, str], int] = {}
         self._failures: dict[str, str] = {}
         super().__init__("update the MTUs of VM devices", self._correct, SETTLE_INTERVAL)
 
@@ -47,10 +49,10 @@ class DeviceMtus(Worker, Watcher):
             self.wake()
 
     def _correct(self) -> None:
-        last = self._loop.snapshot().last_pass
-        if last.stale or last.domains is None or last.netlink is None:
+        last_pass = self._loop.snapshot().last_pass
+        if last_pass.stale or last_pass.domains is None or last_pass.netlink is None:
             return
-        domains, plugged = last.domains, last.netlink.owned.taps
+        domains, plugged = last_pass.domains, last_pass.netlink.owned.taps
         wanted = {network.bridge: network.mtu for network in domains.networks if is_ours(network.uuid)}
         running = {(vm.uuid, nic.device) for vm in domains.domains if vm.active for nic in vm.interfaces}
         originals = {key: mtu for key, mtu in self._original_mtus.items() if key in running}

@@ -1,4 +1,4 @@
-"""Networks that libvirt lacks, NICs that cannot join one, and networks in use that no topology has."""
+"""Report missing libvirt networks, refused NICs, and obsolete networks that VMs still use."""
 
 from __future__ import annotations
 
@@ -17,9 +17,12 @@ _finding = partial(FindingView, area="libvirt", level="warning")
 
 
 def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iterator[FindingView]:
-    """domains: as libvirt has them; one that does not answer is another check's."""
+    """Yield `doctor` warnings about the libvirt networks of this host and the NICs that join them.
+
+    `domains` is the state that was read from libvirt. A separate check reports an unreachable libvirt.
+    """
     wanted = own_networks(host, *intent.values())
-    uris = {one.uri for one in domains.networks} | {one.uri for one in domains.domains}
+    uris = {item.uri for item in domains.networks} | {item.uri for item in domains.domains}
     _, remarks = network_states(wanted, uris, domains, intent.values())
     for owner, remark in sorted(remarks.items()):
         problem, separator, remedy = remark.reason.rpartition("; ")

@@ -1,6 +1,7 @@
-"""Observe whether the networks that VMs join by name have free addresses.
+"""Observe whether the networks that VMs join through libvirt have free IP addresses.
 
-Other networks get their addresses during an apply, which refuses a file whose range is too small.
+The other networks need no observer. Their addresses are assigned when the topology is applied, and a topology
+with too few addresses is refused.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class RangeObserver:
 
 
 def judge_ranges(stored: Stored) -> Iterator[HealthView]:
-    """Yield the health of each network that gives addresses to VMs that join it by name."""
+    """Yield the health of the address range of each network that VMs can join through libvirt."""
     topology = stored.topology
     networks = [name for name in libvirt_names(topology) if topology.networks[name].subnets]
     if not networks:
@@ -56,7 +57,8 @@ def judge_ranges(stored: Stored) -> Iterator[HealthView]:
             HealthView, kind="address-range", name=name, topology=topology.name, entity=f"networks/{name}"
         )
         if _has_free_address(NetworkPools(topology, name, named_addresses), used_addresses[name]):
-            yield view(health=Health.OK)  # The host of a refused VM is about to give it the free address.
+            # A VM that was refused earlier is no longer a fault, because it will soon get the free address.
+            yield view(health=Health.OK)
             continue
         vms = sorted(refused_vms[name])
         remedy = (
@@ -79,7 +81,7 @@ def judge_ranges(stored: Stored) -> Iterator[HealthView]:
 
 
 def _has_free_address(pools: NetworkPools, used_addresses: Collection[str]) -> bool:
-    """Check that another VM could join. It needs an address in every subnet."""
+    """Check that every subnet of the network has a free address for one more VM."""
     try:
         for pool in pools.pools:
             pool.free(_ANY_MAC, used_addresses)

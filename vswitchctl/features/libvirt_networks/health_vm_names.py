@@ -1,7 +1,7 @@
 """Observe whether each name of the form `NETWORK/DOMAIN` in a topology matches exactly one VM.
 
-Every host knows all VMs of a topology. Only the host that a name concerns reports that name, so that the name
-is counted once.
+Every host knows all VMs of a topology. To avoid duplicate reports, a host reports only the names for which it
+is responsible.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
     topology = stored.topology.name
     for reference in vm_references(stored.declared, stored.members):
         holder = reference.member
-        # The network is the entity, so that only the network's tenant can read the view.
+        # The health result is attached to the network, so that other tenants cannot read the result.
         view = partial(
             HealthView,
             kind="vm-name",

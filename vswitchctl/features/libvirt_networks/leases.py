@@ -19,13 +19,13 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLE_INTERVAL = 0.2
-"""The leases are written this many seconds after a pass, so that a burst of passes causes one write."""
+"""The seconds to wait before writing the leases, so that a burst of reconcile passes causes one write."""
 
 RETRY_INTERVAL = 10.0
 
 
 class LeasePublisher(Worker, Watcher):
-    """Updates the leases after each reconcile pass, in a thread of its own."""
+    """Updates the DHCP leases in libvirt after each reconcile pass, in a separate thread."""
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
         self._read_intent = read_intent
@@ -39,11 +39,11 @@ class LeasePublisher(Worker, Watcher):
             self.wake()
 
     def _publish(self) -> float | None:
-        last = self._loop.snapshot().last_pass
-        if last.stale or last.domains is None:
+        last_pass = self._loop.snapshot().last_pass
+        if last_pass.stale or last_pass.domains is None:
             return None
-        leases, failures = self._leases(self._read_intent(), last.domains), dict[str, str]()
-        for network in last.domains.networks:
+        leases, failures = self._leases(self._read_intent(), last_pass.domains), dict[str, str]()
+        for network in last_pass.domains.networks:
             try:
                 write_leases(network, leases.get(network, ()))
             except OSError as error:
@@ -60,7 +60,7 @@ class LeasePublisher(Worker, Watcher):
 
 
 def _leases(intent: Intent, domains: ObservedDomains) -> dict[LibvirtNetwork, list[Lease]]:
-    """Return the addresses that DHCP reserves for the running NICs, by the libvirt network that they name."""
+    """Return the addresses that DHCP reserves for the running NICs, grouped by libvirt network."""
     leases = defaultdict[LibvirtNetwork, list[Lease]](list)
     for topology in (stored.topology for stored in intent.values()):
         for vm in running_nics(topology, domains):

@@ -1,6 +1,7 @@
-"""Joins NICs to networks by name: networks of topologies in libvirt, and a report of each NIC that names one.
+"""Define the networks of topologies in libvirt, and report the NICs that join these networks.
 
-Two threads, since a call to libvirt blocks as long as it hangs, and a new NIC cannot wait for that.
+The two tasks run in separate threads. A call to a hung libvirt blocks indefinitely, and must not delay the
+report of a new NIC to the intent database.
 """
 
 from __future__ import annotations
@@ -36,21 +37,25 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLED = scaled(60.0)
-"""Seconds that the report on a domain stays after it has migrated away: its new host's is there by then. And
-seconds that a domain runs here until its former host counts as dead, if that does not answer."""
+"""The grace period, in seconds, after a VM has moved between hosts.
+
+The old host keeps reporting the VM's NICs for this long, so that the new host has time to report them. The
+new host also waits this long before it treats an unreachable old host as dead.
+"""
 
 RETRY_SECONDS = 10.0
-"""Until a network is tried again that libvirt has refused."""
+"""The seconds to wait before retrying a network change that libvirt has refused."""
 
 REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libvirt refused to define", {})
-"""The reason for each refusal, by the URI of libvirt and the name of the network."""
+"""Maps (libvirt URI, network name) to the reason why libvirt refused to define the network."""
 
 
 @dataclass(slots=True)
 class Membership(Watcher):
-    """Thread-safe: `wake`, `close`.
+    """Keeps the libvirt networks up to date, and reports their NICs to the intent database.
 
-    answers: whether another host's daemon does; may block for some seconds.
+    Any thread may call `wake` and `close`. `answers` checks whether another host's daemon replies, and may
+    block for several seconds.
     """
 
     host: str
@@ -79,17 +84,17 @@ class Membership(Watcher):
         self._members.start()
 
     def wake(self) -> None:
-        """Something may have changed in libvirt or the database. Returns at once."""
+        """Wake both workers after a possible change in libvirt or the database. Do not wait for them."""
         self._networks.wake()
         self._members.wake()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """A reconcile pass has seen other domains, or another intent."""
+        """Wake the workers if a reconcile pass has seen changed domains or a different set of topologies."""
         if before.domains is not after.domains or before.outcomes.keys() != after.outcomes.keys():
             self.wake()
 
     def close(self) -> None:
-        """End after the step under way."""
+        """Stop both workers after they have finished their current task."""
         self._networks.close()
         self._members.close()
 
@@ -99,10 +104,11 @@ class Membership(Watcher):
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
 
-    # -- networks in libvirt -------------------------------------------------------------------------------
-
     def _define(self) -> float | None:
-        """See `Worker`. Each libvirt that answers gets the networks that it lacks."""
+        """Define the missing networks in each reachable libvirt, and delete unused obsolete networks.
+
+        Return the seconds until the next attempt, or None if all changes succeeded.
+        """
         driver, domains = self.loop.domains, self._domains()
         if driver is None:
             return None
@@ -111,20 +117,20 @@ class Membership(Watcher):
             for network in wanted:
                 if missing(network, uri, domains) and not foreign(network, uri, domains):
                     results.append(self._try(uri, network.name, partial(driver.define_network, uri, network)))
-            left = [
+            unused_uuids = [
                 network.uuid
                 for network, users in obsolete(wanted, domains)
                 if network.uri == uri and not users
             ]
-            if left:
-                results.append(self._try(uri, "", partial(driver.remove_networks, uri, left)))
+            if unused_uuids:
+                results.append(self._try(uri, "", partial(driver.remove_networks, uri, unused_uuids)))
         self.loop.submit(REFUSED_NETWORKS, dict(self._refused))
         if any(results):
-            driver.refresh()  # other port groups cause no event
+            driver.refresh()  # libvirt sends no event when the port groups of a network change.
         return None if all(results) else RETRY_SECONDS
 
     def _try(self, uri: str, name: str, change: Callable[[], None]) -> bool:
-        """Whether libvirt has done it; else the reason is logged, once."""
+        """Apply a change to a libvirt network, and return whether it succeeded. Log each new error once."""
         try:
             change()
         except VswitchctlError as error:
@@ -135,72 +141,83 @@ class Membership(Watcher):
         self._refused.pop((uri, name), None)
         return True
 
-    # -- reports on members --------------------------------------------------------------------------------
-
     def _report(self) -> float | None:
-        """See `Worker`. A host reports its domains, but for those that are shut off and that another one has.
+        """Report the NICs that have joined a libvirt network on this host to the intent database.
 
-        So a domain that is started on another host has its network there, and this one deletes its report.
-        One that migrates away is reported until its new host's report is there, too.
+        This host deletes its report of a VM that is shut off here and that another host now has. The VM then
+        gets its network on that other host. A VM that migrates away stays reported until the new host has had
+        time to report the VM.
+
+        Return the seconds until the next run, or None if no grace period is running.
         """
         domains, intent = self._domains(), self.store.read()
         _, arrivals = self.store.guests_on_their_way()
         if not self._left and same(self._reported, (domains, intent)) and arrivals == self._coming:
             return None
         reported = {
-            (one.host, one.domain, one.mac): one for stored in intent.values() for one in stored.members
+            (member.host, member.domain, member.mac): member
+            for stored in intent.values()
+            for member in stored.members
         }
-        own = {key[1:]: one for key, one in reported.items() if key[0] == self.host}
+        own_reports = {key[1:]: member for key, member in reported.items() if key[0] == self.host}
         foreign_reports = {key[1:] for key in reported if key[0] != self.host}
-        there = _elsewhere(self.host, intent, arrivals) | self._live_migrated_nics(own)
-        named = joining_nics(self._wanted(), domains, [stored.declared for stored in intent.values()])
-        here = {(nic.domain, nic.mac): nic for nic in named}
-        found = {domain.uuid: domain for domain in domains.domains}
-        counting = {(row.domain, row.mac): row for row in effective(reported.values())}
-        first = {key: row.host for key, row in counting.items()}
+        remote_nics = _elsewhere(self.host, intent, arrivals) | self._live_migrated_nics(own_reports)
+        joining = joining_nics(self._wanted(), domains, [stored.declared for stored in intent.values()])
+        local_nics = {(nic.domain, nic.mac): nic for nic in joining}
+        domain_by_uuid = {domain.uuid: domain for domain in domains.domains}
+        effective_reports = {(row.domain, row.mac): row for row in effective(reported.values())}
+        owning_host = {key: row.host for key, row in effective_reports.items()}
         nics, lost = list[JoiningNic](), list[tuple[str, str]]()
         self._asked.clear()
-        for key, nic in here.items():
-            domain, elsewhere = found[nic.domain], key in foreign_reports and key in there
-            if key not in own:
+        for key, nic in local_nics.items():
+            domain, elsewhere = domain_by_uuid[nic.domain], key in foreign_reports and key in remote_nics
+            if key not in own_reports:
                 if elsewhere and not domain.runs:
                     continue
             elif elsewhere and domain.runs:
-                if first[key] != self.host and self._settled(key) and not self.answers(first[key]):
+                if (
+                    owning_host[key] != self.host
+                    and self._settled(key)
+                    and not self.answers(owning_host[key])
+                ):
                     lost.append(key)
-                    # If the holder disputes the claim, the waiting time starts again.
+                    # Restart the grace period, in case the previous host disputes the takeover of the NIC.
                     self._asked.remove(key)
             elif (
                 key in foreign_reports
                 and not domain.active
-                and ((not elsewhere or self._settled(key)) if first[key] == self.host else elsewhere)
+                and ((not elsewhere or self._settled(key)) if owning_host[key] == self.host else elsewhere)
             ):
                 continue
             nics.append(nic)
-        gone = [one for key, one in own.items() if key not in here]
-        nics += [one.nic for one in gone if self._stays(one, domains, there)]
+        departed = [member for key, member in own_reports.items() if key not in local_nics]
+        nics += [member.nic for member in departed if self._stays(member, domains, remote_nics)]
         self._tell_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
-        # Of a host that is forgotten, the reports go, and its guests keep their addresses.
-        self._known |= {key: row for key, row in counting.items() if key in here}
-        self._known = {key: one for key, one in self._known.items() if key in here}
+        # Removing a host from the cluster deletes its NIC reports. Cache the reports of the local NICs, so
+        # that the VMs keep their IP addresses in that case.
+        self._known |= {key: row for key, row in effective_reports.items() if key in local_nics}
+        self._known = {key: member for key, member in self._known.items() if key in local_nics}
         running = {domain.uuid for domain in domains.domains if domain.active}
         self.store.report_members(nics, self._known.values(), lost, running)
-        self._tell(intent, {domain for domain, _ in own})
+        self._tell(intent, {domain for domain, _ in own_reports})
         self._reported, self._coming = (domains, intent), arrivals
         return SETTLED if self._left else None
 
     def _live_migrated_nics(self, nics: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
-        """NICs of domains that left by live migration. The destination host's report may come later."""
+        """Return the NICs of the VMs that have left this host by live migration.
+
+        The destination host may not have reported these NICs yet.
+        """
         driver = self.loop.domains
         return {key for key in nics if driver is not None and driver.has_left(key[0])}
 
     def _tell(self, intent: Intent, domains: Set[str]) -> None:
-        """Record which of this host's NICs joined a network, or were refused, since the last call.
+        """Record an event for each local NIC that has joined a network or was refused since the last call.
 
-        The first one finds what was there before the daemon was started.
+        The first call records no events, because it sees the NICs that existed before the daemon started.
         """
-        now = dict[Owner, str]()
+        messages = dict[Owner, str]()
         for name, stored in intent.items():
             declared = stored.declared.nodes
             for node_name, node in stored.topology.nodes.items() if stored.members else ():
@@ -209,23 +226,26 @@ class Membership(Watcher):
                 for mac, interface in node.interfaces.items():
                     addresses = ", ".join(interface.ip) or "none"
                     owner = Owner(name, f"interfaces/{node_name}:{mac}")
-                    now[owner] = (
+                    messages[owner] = (
                         f"{node.description} joined network '{interface.network}' (IP addresses: {addresses})"
                     )
                 entity = f"nodes/{node_name}"
                 if entity in stored.refused:
-                    now[Owner(name, entity)] = f"{node.description}: {stored.refused[entity]}"
-        told, self._told = self._told, now
-        if told is None:
+                    messages[Owner(name, entity)] = f"{node.description}: {stored.refused[entity]}"
+        previous_messages, self._told = self._told, messages
+        if previous_messages is None:
             return
-        for owner, message in now.items():
-            if told.get(owner) != message:
+        for owner, message in messages.items():
+            if previous_messages.get(owner) != message:
                 refused = owner.entity.startswith("nodes/")
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
                 self.record_event(NewEvent(kind, message, *owner))
 
     def _tell_refused_claims(self, intent: Intent) -> None:
-        """Log each refused claim once. A claim that a moving VM could explain is logged only if it lasts."""
+        """Log each refused NIC report of a host once, and record an event for the refusal.
+
+        If a moving VM could explain the refusal, the refusal is logged only after a grace period.
+        """
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
         self._told_claims &= claims
         for topology, claim in sorted(claims - self._told_claims):
@@ -237,8 +257,8 @@ class Membership(Watcher):
                 )
 
     def _stays(self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]) -> bool:
-        """Whether the report on a NIC that does not name its network here, or not any more, stays."""
-        domain = next((one for one in domains.domains if one.uuid == member.domain), None)
+        """Return whether to keep reporting a NIC that this host no longer sees in a libvirt network."""
+        domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
         if domain is not None:
             return domain.unread and not domain.interfaces
         key = member.domain, member.mac
@@ -247,13 +267,16 @@ class Membership(Watcher):
         return not self._settled(key)
 
     def _settled(self, key: tuple[str, str]) -> bool:
-        """Whether this was asked of a NIC by all calls of `_report` for long enough."""
+        """Start or continue the grace period for `key`, and return whether the period has elapsed.
+
+        The period is cancelled if a run of `_report` does not call this method for the key.
+        """
         self._asked.add(key)
         return time.monotonic() - self._left.setdefault(key, time.monotonic()) >= SETTLED
 
 
 def remove_own_networks(driver: LibvirtDriver) -> None:
-    """Remove the networks of all topologies from libvirt, but for those that domains still name."""
+    """Delete the networks of all topologies from libvirt, except the networks that VMs still use."""
     driver.refresh()
     for network, users in obsolete((), driver.read()):
         try:
@@ -279,14 +302,14 @@ def remove_own_networks(driver: LibvirtDriver) -> None:
 
 
 def _elsewhere(host: str, intent: Intent, arrivals: Collection[Arrival]) -> set[tuple[str, str]]:
-    """(domain, MAC address) of members that are on another host, or on their way there."""
-    coming = {(arrival.topology, arrival.node) for arrival in arrivals if arrival.host != host}
+    """Return (domain, MAC address) for the NICs that are on another host or are migrating there."""
+    migrating_vms = {(arrival.topology, arrival.node) for arrival in arrivals if arrival.host != host}
     return {
         (node.domain, mac)
         for name, stored in intent.items()
         if stored.members
         for node_name, place in placement(stored.topology).items()
-        if place not in ("", host) or (name, node_name) in coming
+        if place not in ("", host) or (name, node_name) in migrating_vms
         for node in (stored.topology.nodes[node_name],)
         if isinstance(node, Vm)
         for mac in node.nics

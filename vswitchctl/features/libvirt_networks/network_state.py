@@ -1,4 +1,4 @@
-"""The libvirt networks that a host should have, for domains to name, and the NICs that name them. Pure."""
+"""Compare the desired libvirt networks with the state of libvirt, and find the NICs that use them."""
 
 from __future__ import annotations
 
@@ -26,14 +26,16 @@ NONE_REFUSED: Final[Mapping[tuple[str, str], str]] = MappingProxyType({})
 
 
 def missing(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
-    """Whether a libvirt lacks a network, or has it otherwise."""
-    there = next((one for one in domains.networks if (one.uri, one.uuid) == (uri, wanted.uuid)), None)
+    """Return whether a network is missing from the libvirt at `uri`, or has different settings there."""
+    defined = next(
+        (network for network in domains.networks if (network.uri, network.uuid) == (uri, wanted.uuid)), None
+    )
     return (
-        there is None
-        or not there.active
-        or not there.autostart
-        or there.mtu != wanted.mtu
-        or (there.name, sorted(there.portgroups))
+        defined is None
+        or not defined.active
+        or not defined.autostart
+        or defined.mtu != wanted.mtu
+        or (defined.name, sorted(defined.portgroups))
         != (
             wanted.name,
             list(wanted.portgroups),
@@ -42,24 +44,25 @@ def missing(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
 
 
 def foreign(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
-    """Whether a network that is not ours has the name in a libvirt."""
+    """Return whether a libvirt network that vswitchctl did not create already has the desired name."""
     return any(
-        (one.uri, one.name) == (uri, wanted.name) and not is_ours(one.uuid) for one in domains.networks
+        (network.uri, network.name) == (uri, wanted.name) and not is_ours(network.uuid)
+        for network in domains.networks
     )
 
 
 def obsolete(
     wanted: Iterable[OwnNetwork], domains: ObservedDomains
 ) -> Iterator[tuple[LibvirtNetwork, list[str]]]:
-    """Networks of ours that no topology has, and the domains that still name them."""
-    uuids = {one.uuid for one in wanted}
+    """Yield each libvirt network that vswitchctl no longer needs, with the VMs that still use it."""
+    uuids = {desired.uuid for desired in wanted}
     for network in domains.networks:
         if is_ours(network.uuid) and network.uuid not in uuids:
             yield network, users(network, domains)
 
 
 def users(network: LibvirtNetwork, domains: ObservedDomains) -> list[str]:
-    """The domains with a NIC that names a network."""
+    """Return the names of the domains that have a NIC in a libvirt network."""
     return [
         domain.name
         for domain in domains.domains
@@ -71,27 +74,34 @@ def users(network: LibvirtNetwork, domains: ObservedDomains) -> list[str]:
 def joining_nics(
     wanted: Mapping[Owner, OwnNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
 ) -> Iterator[JoiningNic]:
-    """The NICs of a host that name one of its networks, but for those that a topology declares.
+    """Yield the NICs of this host that join a topology's network through libvirt.
 
-    topologies: all that the host knows, as their files declare them.
+    NICs that a topology file declares are skipped. `topologies` are all topologies that the host knows, as
+    their files declare them.
     """
     documents = {topology.name: topology for topology in topologies}
-    names = {one.name: owner for owner, one in wanted.items()}
-    others = {(one.uri, one.name) for one in domains.networks if not is_ours(one.uuid)}
-    named = [
-        (domain, nic, names[nic.source])
+    owner_by_name = {network.name: owner for owner, network in wanted.items()}
+    foreign_networks = {
+        (network.uri, network.name) for network in domains.networks if not is_ours(network.uuid)
+    }
+    candidates = [
+        (domain, nic, owner_by_name[nic.source])
         for domain in domains.domains
         for nic in domain.interfaces
-        if nic.type == "network" and nic.source in names and (domain.uri, nic.source) not in others
+        if nic.type == "network"
+        and nic.source in owner_by_name
+        and (domain.uri, nic.source) not in foreign_networks
     ]
-    declared, macs = _declared(documents.values() if named else ())
-    for domain, nic, owner in named:
+    declared, macs = _declared(documents.values() if candidates else ())
+    for domain, nic, owner in candidates:
         if not declared.isdisjoint({(domain.uuid, nic.mac), (domain.name, nic.mac)}):
             continue
         network = owner.entity.removeprefix("networks/")
         tenant = documents[owner.topology].networks[network].tenant
-        elsewhere = {of for topology, of in macs.get(nic.mac, ()) if topology != owner.topology}
-        problem = OTHER_TENANT if elsewhere - {tenant} else ""
+        mac_tenants = {
+            mac_tenant for topology, mac_tenant in macs.get(nic.mac, ()) if topology != owner.topology
+        }
+        problem = OTHER_TENANT if mac_tenants - {tenant} else ""
         name = node_name(domain.name)
         exact_name = "" if name == domain.name else domain.name
         yield JoiningNic(
@@ -102,20 +112,22 @@ def joining_nics(
 def _declared(
     documents: Iterable[Topology],
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
-    """(domain, MAC address) of the NICs of VMs; and MAC address -> the topologies and tenants with it.
+    """Return the VM NICs and the MAC addresses that the topology files declare.
 
-    Derived addresses are left out: none has the prefix of a NIC of libvirt's (`derived_macs.py`).
+    The first result contains (domain, MAC address) for each NIC. The second result maps each MAC address to
+    the (topology, tenant) pairs that use the address. Generated MAC addresses are omitted, because they never
+    have the prefix of a libvirt NIC (see `model/document/derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:
         for node in topology.nodes.values():
             if not isinstance(node, EndpointNode):
                 continue
-            named = [interface.mac for interface in node.interfaces.values() if interface.mac]
+            node_macs = [interface.mac for interface in node.interfaces.values() if interface.mac]
             if isinstance(node, Vm):
                 nics |= {(node.domain, mac) for mac in node.nics}
-                named += node.nics
-            for mac in named:
+                node_macs += node.nics
+            for mac in node_macs:
                 macs.setdefault(mac, set()).add((topology.name, node.tenant))
     return nics, macs
 
@@ -127,27 +139,28 @@ def network_states(
     stored: Iterable[Stored],
     refused: Mapping[tuple[str, str], str] = NONE_REFUSED,
 ) -> tuple[dict[Owner, str], dict[Owner, Remark]]:
-    """Networks that libvirt gets yet, and what keeps others out of it, or NICs out of networks.
+    """Return the networks that libvirt has yet to define or update, and the blocked networks and NICs.
 
-    refused: URI and name of networks that a libvirt would not define -> why.
+    Both results contain a reason for each entry. `refused` maps (libvirt URI, network name) to the reason why
+    libvirt refused to define the network.
     """
-    pending, found = dict[Owner, str](), dict[Owner, str]()
-    for one in stored:
-        found |= {Owner(one.topology.name, entity): why for entity, why in one.refused.items()}
-    answering = [uri for uri in uris if uri not in domains.silent]
+    pending, problems = dict[Owner, str](), dict[Owner, str]()
+    for entry in stored:
+        problems |= {Owner(entry.topology.name, entity): reason for entity, reason in entry.refused.items()}
+    reachable_uris = [uri for uri in uris if uri not in domains.silent]
     for owner, network in wanted.items():
-        lacking = [uri for uri in answering if missing(network, uri, domains)]
-        reasons = [refused[uri, network.name] for uri in lacking if (uri, network.name) in refused]
-        if any(foreign(network, uri, domains) for uri in answering):
-            found[owner] = TAKEN.format(network.name)
+        outdated_uris = [uri for uri in reachable_uris if missing(network, uri, domains)]
+        reasons = [refused[uri, network.name] for uri in outdated_uris if (uri, network.name) in refused]
+        if any(foreign(network, uri, domains) for uri in reachable_uris):
+            problems[owner] = TAKEN.format(network.name)
         elif reasons:
-            found[owner] = reasons[0]
-        elif lacking:
+            problems[owner] = reasons[0]
+        elif outdated_uris:
             pending[owner] = f"network '{network.name}' is not defined in libvirt yet"
             if any(defined.uuid == network.uuid for defined in domains.networks):
                 pending[owner] = f"network '{network.name}' has not been updated in libvirt yet"
-        elif not answering:
-            found[owner] = next(
+        elif not reachable_uris:
+            problems[owner] = next(
                 iter(domains.silent.values()), "the daemon is not configured to connect to libvirt"
             )
-    return pending, {owner: Remark("pending", why) for owner, why in found.items()}
+    return pending, {owner: Remark("pending", reason) for owner, reason in problems.items()}

@@ -1,4 +1,4 @@
-"""Networks that a plan adds to libvirt, or removes from it, for machines to join by name. Pure."""
+"""List the libvirt networks that applying or destroying a topology adds, changes or deletes."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ def _describe_change(defined: LibvirtNetwork | None, wanted: OwnNetwork) -> str:
 
 
 def removed_networks(plan: HostPlan) -> Iterator[ChangeView]:
-    """Yield the networks that a destroy removes from libvirt."""
+    """Yield the libvirt networks that are deleted when the topology is destroyed."""
     stored, _, host, domains = plan
-    there = {network.uuid for network in domains.networks}
+    defined_uuids = {network.uuid for network in domains.networks}
     for owner, network in own_networks(host, stored).items():
-        if network.uuid in there:
+        if network.uuid in defined_uuids:
             yield ChangeView(
                 action="remove", kind=KIND, name=network.name, entity=owner.entity,
                 reason="no longer declared", source=stored.source(owner.entity),
