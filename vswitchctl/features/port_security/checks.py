@@ -1,4 +1,4 @@
-"""Checks of port security (anti-spoofing): warns of keys without effect, and refuses contradictions."""
+"""Validate port security (anti-spoofing): warn about ineffective keys, and refuse contradictions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.topology.checks.subject import Issue, Placed, Subject
 from vswitchctl.topology.loading.marked_data import Path
 
 EXEMPTIONS = ("allowed", "dhcp_server", "router")
-"""Keys that permit more; without port security everything is permitted."""
+"""The interface keys that relax port security. These keys have no effect if port security is off."""
 
 _WITHOUT_SECURITY = (
     "this key has no effect, because 'port_security' is off and the interface may already send any packet"
@@ -23,30 +23,36 @@ _EMPTY_PAIR = (
 
 
 def enforceable(subject: Subject) -> Iterator[Issue]:
-    """Warn behind Linux bridges: endpoints share one port there, and their mutual traffic never passes it."""
-    shared = dict(subject.behind_linux_bridges)
+    """Warn about port security settings of endpoints that are linked to a Linux bridge.
+
+    These endpoints share one Open vSwitch port, and the traffic between them never passes that port.
+    """
+    linux_bridges = dict(subject.behind_linux_bridges)
     for placed in subject.interfaces:
-        linux = shared.get(placed.end)
-        if linux is None:
+        linux_bridge = linux_bridges.get(placed.end)
+        if linux_bridge is None:
             continue
         for key in ("port_security", "learn_limit", *EXEMPTIONS):
             if getattr(placed.interface, key) != type(placed.interface).model_fields[key].default:
                 message = (
                     f"this key has no effect, because endpoint '{placed.end}' is linked to Linux bridge "
-                    f"'{linux}', which does not enforce port security"
+                    f"'{linux_bridge}', which does not enforce port security"
                 )
                 remedy = "link the endpoint to an Open vSwitch bridge, or remove the key"
                 yield Issue((*placed.path, key), message, remedy, "warning")
 
 
 def learn_limits(subject: Subject) -> Iterator[Issue]:
-    """Warn of a learn limit without effect: the switch learns MACs only where undeclared ones may send."""
+    """Warn if `learn_limit` is set on an interface that may send only from its own MAC address.
+
+    The switch learns no MAC addresses on such an interface.
+    """
     for placed in subject.interfaces:
         interface = placed.interface
         if interface.learn_limit == LEARN_LIMIT:
             continue
-        own = (None, subject.topology.endpoint_mac(placed.end))
-        if interface.port_security and all(pair.mac in own for pair in interface.allowed):
+        own_macs = (None, subject.topology.endpoint_mac(placed.end))
+        if interface.port_security and all(pair.mac in own_macs for pair in interface.allowed):
             message = (
                 "'learn_limit' has no effect, because the interface may send only from its own MAC "
                 "address, which the switch does not need to learn"
@@ -113,10 +119,10 @@ def _group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -
 
 
 def _pair(subject: Subject, placed: Placed, pair: AllowedPair, path: Path) -> Iterator[Issue]:
-    own = pair.mac in (None, subject.topology.endpoint_mac(placed.end))
-    if own and pair.ip is None:
+    is_own_mac = pair.mac in (None, subject.topology.endpoint_mac(placed.end))
+    if is_own_mac and pair.ip is None:
         yield Issue(path, *_EMPTY_PAIR)
-    elif own and not placed.interface.ip:
+    elif is_own_mac and not placed.interface.ip:
         message = (
             "this 'allowed' entry has no effect. The interface has no declared IP address, so port "
             "security checks only its MAC address and accepts any source IP address"

@@ -21,50 +21,62 @@ from vswitchctl.model.topology import Interface
 
 
 def port_security(end: Endpoint) -> PortSecurity | None:
-    """The source addresses that the endpoint may use. None where its port is not checked."""
+    """Return the source addresses that the endpoint may use, or None if port security is off."""
     interface = end.interface
     if not interface.port_security:
         return None
     sources = _sources(interface, end.mac, list(end.addresses) or None)
-    own = [*end.addresses, link_local(end.mac)]
+    own_addresses = [*end.addresses, link_local(end.mac)]
     return PortSecurity(
         end.owner,
-        tuple([_source(mac, sources[mac], own) for mac in sorted(sources)]),
+        tuple([_source(mac, sources[mac], own_addresses) for mac in sorted(sources)]),
         interface.dhcp_server,
         interface.router,
     )
 
 
 def _sources(interface: Interface, own_mac: int, own: list[Range] | None) -> Mapping[int, list[Range] | None]:
-    """MAC -> IP prefixes allowed with it; None for any, as where an interface declares none (own: those)."""
+    """Map each source MAC address of an interface to the IP prefixes that are allowed with it.
+
+    The value None allows any IP address. `own` contains the interface's own IP addresses, and is None if the
+    interface declares no address.
+    """
     sources: dict[int, list[Range] | None] = {own_mac: own}
     for pair in interface.allowed:
         mac = own_mac if pair.mac is None else mac_number(pair.mac)
-        known = sources.get(mac, [])
-        more = own if pair.ip is None else [address_range(pair.ip)]
-        sources[mac] = None if known is None or more is None else [*known, *more]
+        prefixes = sources.get(mac, [])
+        added_prefixes = own if pair.ip is None else [address_range(pair.ip)]
+        sources[mac] = None if prefixes is None or added_prefixes is None else [*prefixes, *added_prefixes]
     return sources
 
 
 def _source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> AllowedSource:
-    """own: addresses of the interface."""
+    """Build the port security entry for one source MAC address.
+
+    `ranges` are the IP prefixes that are allowed with the MAC address. `own` are the interface's own IP
+    addresses.
+    """
     if ranges is None:
         return AllowedSource(mac, (), (), any_address=True)
     allowed = [link_local(mac), *ranges]
-    others = [one for one in own if one not in allowed]
-    routers = [(one.version, one.address) for one in others if not any(some.covers(one) for some in allowed)]
+    unlisted = [own_ip for own_ip in own if own_ip not in allowed]
+    routers = [
+        (own_ip.version, own_ip.address)
+        for own_ip in unlisted
+        if not any(prefix.covers(own_ip) for prefix in allowed)
+    ]
     prefixes = _prefixes(allowed, 4), _prefixes(allowed, 6)
     return AllowedSource(mac, *prefixes, any_address=False, routers=tuple(routers))
 
 
 def _prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, ...]:
-    """The prefixes of an IP version without those that others cover, which are shorter."""
+    """Return the prefixes of one IP version, omitting each prefix that a shorter prefix covers."""
     outermost: list[Range] = []
-    # In this order, a prefix comes directly before the prefixes that it covers.
-    for prefix in sorted({one for one in ranges if one.version == version}):
+    # Sorting puts each prefix directly before the longer prefixes that it covers.
+    for prefix in sorted({prefix for prefix in ranges if prefix.version == version}):
         if not outermost or not outermost[-1].covers(prefix):
             outermost.append(prefix)
-    return tuple([(one.address, one.length) for one in outermost])
+    return tuple([(prefix.address, prefix.length) for prefix in outermost])
 
 
 @step(ITEMS, all_endpoints, host_wiring)

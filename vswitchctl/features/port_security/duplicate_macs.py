@@ -1,8 +1,9 @@
-"""Duplicate MAC addresses: a second machine (a clone) on another port or uplink sends from a declared MAC.
+"""Detect a second device, such as a cloned VM, that sends from the MAC address of an endpoint.
 
-Switches note such frames: the bridge of the declared machine among the MACs that it learns
-(`openflow_apps/switching/learning.py`), and a checked port's bridge among those that it refused
-(`openflow_apps/port_security/app.py`). Answers go to the declared machine, so the other one is cut off.
+The bridges record such frames in two ways. The endpoint's bridge learns the address on another port
+(`openflow_apps/switching/learning.py`). A bridge that applies port security to the second device records the
+address as refused (`openflow_apps/port_security/refused_macs.py`). All replies go to the declared endpoint,
+so the second device has no connectivity.
 """
 
 from __future__ import annotations
@@ -24,7 +25,11 @@ REMEDY = "give the second device a different MAC address"
 
 
 class Duplicate(NamedTuple):
-    """end: the declared interface. seen: where frames of the second machine come in."""
+    """A MAC address that both a declared interface and a second device use.
+
+    `end` names the declared interface. `seen` is the MAC table entry that shows the port of the second
+    device.
+    """
 
     end: str
     seen: MacView
@@ -32,7 +37,7 @@ class Duplicate(NamedTuple):
 
     @property
     def text(self) -> str:
-        """A sentence without its full stop."""
+        """Return a sentence that describes the duplicate MAC address, without a final full stop."""
         seen = self.seen
         since = datetime.now(UTC) - timedelta(seconds=seen.age or 0.0)
         return (
@@ -44,32 +49,33 @@ class Duplicate(NamedTuple):
 
 
 def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[Duplicate]:
-    """views: of MACs that were learned or refused."""
+    """Yield the duplicate MAC addresses among the learned and refused MAC table entries in `views`."""
 
     @cache
     def places(topology: str) -> dict[tuple[str, str], tuple[str, str]]:
-        """(network, MAC) -> interface, and the bridge that it is linked to."""
-        if topology not in intent:  # destroyed since its switches were asked
+        """Map each (network, MAC address) of a topology to its interface and the interface's bridge."""
+        if topology not in intent:  # The topology may have been destroyed since its MAC tables were read.
             return {}
-        found = intent[topology].topology
-        attached = wires(found).attached
+        document = intent[topology].topology
+        attached = wires(document).attached
         return {
-            (interface.network, found.endpoint_mac(end)): (end, attached[interface.network].get(end, ""))
-            for end, interface in found.endpoints().items()
+            (interface.network, document.endpoint_mac(end)): (end, attached[interface.network].get(end, ""))
+            for end, interface in document.endpoints().items()
         }
 
     for view in views:
         end, bridge = places(view.topology).get((view.network, view.mac), ("", ""))
-        # Elsewhere, a declared MAC was learned before it was declared, or moved there.
+        # A learned entry proves a duplicate only on the endpoint's own bridge. Another bridge may have
+        # learned the MAC address before the endpoint was declared or moved.
         if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):
             yield Duplicate(end, view, intent[view.topology].source(f"interfaces/{end}"))
 
 
 def findings(duplicates: Iterable[Duplicate], others: Iterable[FindingView]) -> Iterator[FindingView]:
-    """Findings for `doctor`. others: those that may name some already."""
-    known_macs = " ".join(finding.found for finding in others if finding.check == CHECK)
+    """Yield a `doctor` warning for each duplicate MAC address that `others` does not already report."""
+    reported_text = " ".join(finding.found for finding in others if finding.check == CHECK)
     for duplicate in duplicates:
-        if duplicate.seen.mac not in known_macs:
+        if duplicate.seen.mac not in reported_text:
             yield FindingView(
                 area="switch", check=CHECK, level="warning", found=duplicate.text, remedy=REMEDY,
                 topology=duplicate.seen.topology, entity=f"interfaces/{duplicate.end}",

@@ -1,4 +1,4 @@
-"""Count and limit the address pairs of `allowed` lists."""
+"""Count and limit the MAC and IP address pairs that the `allowed` lists of interfaces produce."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.topology.loading.marked_data import Path
 
 MAX_ALLOWED_PAIRS = 20_000
-"""Maximum number of pairs of an `allowed` MAC address and an IP address of its interface, in one topology."""
+"""The maximum number of MAC and IP address pairs that the `allowed` lists of a topology may produce."""
 
 
 def _measure_allowed_pairs(topology: Topology) -> Usage:

@@ -1,7 +1,8 @@
-"""Explain why port security dropped a packet. Pure.
+"""Explain why port security dropped a traced packet.
 
-The reason cannot be derived from the table alone. Table port_security checks the MAC addresses, but
-also the IP address in ARP and in neighbour advertisements (openflow_apps/port_security/app.py).
+The OpenFlow table that dropped the packet does not determine the reason. The table port_security checks MAC
+addresses, but also the IP address in ARP packets and neighbour advertisements (see
+`openflow_apps/port_security/app.py`).
 """
 
 from __future__ import annotations
@@ -33,8 +34,10 @@ _GUARDS = {
     "dl_dst=01:80:c2:00:00:00": "endpoint {} may not send spanning tree BPDUs",
     "nd_target=::": "endpoint {} may not send a neighbour solicitation without a target address",
 }
-"""The reasons for the flows that drop a kind of packet regardless of its source address. Each key is a part
-of such a flow's match."""
+"""Maps a part of a flow's match to the reason why the flow drops packets.
+
+These flows drop a type of packet regardless of its source address.
+"""
 
 _INNER_MACS = {"arp_sha": "ARP", "nd_sll": "neighbour discovery", "nd_tll": "neighbour discovery"}
 _CLAIMED_ADDRESSES = {"arp_spa": "ARP", "nd_target": "a neighbour advertisement"}
@@ -104,7 +107,7 @@ def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[st
 
 
 def _is_none_of(field: str, fields: Headers, macs: Sequence[str]) -> bool:
-    """Check that the packet has this field, and that its value, which may be masked, is none of the MACs."""
+    """Check that the packet has `field`, and that its possibly masked value matches none of `macs`."""
     return field in fields and not any(
         compatible(known_of({"dl_src": fields[field]}), known_of({"dl_src": mac})) for mac in macs
     )
@@ -123,7 +126,7 @@ def _explain_drop(drop: Drop) -> Decision:
 
 
 def _drop_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
-    """Yield a stage only if port security drops the packet."""
+    """Yield a trace stage if port security drops the packet, and nothing otherwise."""
     if context.dropping_step in steps.numbers:
         yield context.drop_stage("port-security", context.dropping_step, (context.source.owner, 0))
 
