@@ -1,4 +1,4 @@
-"""Checks of rate limits: consistent profiles, and limits that something enforces; others are refused."""
+"""Validate QoS profiles, and refuse rate limits that cannot be enforced."""
 
 from __future__ import annotations
 
@@ -23,22 +23,28 @@ REFUSED = {
         "packets"
     ),
 }
-"""Mechanism -> why it is not offered. tests/dataplane/test_mechanisms.py shows each."""
+"""Maps each unsupported rate-limiting mechanism to the reason why it is refused.
+
+`tests/dataplane/test_mechanisms.py` demonstrates each reason.
+"""
 
 ETHERNET = 18
-"""IEEE 802.3: octets of a header, which meters count, and an 802.1Q tag's four."""
+"""The bytes of an Ethernet header (IEEE 802.3) plus a 4-byte 802.1Q tag. Meters count these bytes."""
 
 
 MOST_RATE = 0xFFFFFFFF * 8
-"""Open vSwitch 3.1 counts rates of queues in bytes per second, with 32 bits (struct htb_class)."""
+"""The maximum rate of a queue, in bit/s.
+
+Open vSwitch 3.1 stores the rate as a 32-bit number of bytes per second (struct htb_class).
+"""
 
 
 def profiles(subject: Subject) -> Iterator[Issue]:
-    """A profile has at least one rate, and no contradictions."""
+    """Check that each QoS profile sets at least one value, and that its values are consistent."""
     for name, profile in subject.topology.qos.items():
         path: Path = ("qos", name)
-        given = (profile.max_rate, profile.min_rate, profile.burst, profile.max_pps, profile.dscp)
-        if all(value is None for value in given):
+        values = (profile.max_rate, profile.min_rate, profile.burst, profile.max_pps, profile.dscp)
+        if all(value is None for value in values):
             yield Issue(
                 path, "the QoS profile does not set any rate", "add a rate, for example 'max_rate: 100mbit'"
             )
@@ -49,9 +55,12 @@ def profiles(subject: Subject) -> Iterator[Issue]:
 
 
 def _queued(path: Path, profile: Qos) -> Iterator[Issue]:
-    """What a queue can limit: packets that leave the switch."""
-    towards = _way(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None
-    if profile.mechanism == "queue" and towards is None and profile.min_rate is None:
+    """Check that a queue can enforce the rates of a QoS profile.
+
+    A queue limits only the packets that leave the switch, and supports rates only up to MOST_RATE.
+    """
+    inbound_rate = _way(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None
+    if profile.mechanism == "queue" and inbound_rate is None and profile.min_rate is None:
         yield Issue(
             (*path, "mechanism"),
             (
@@ -63,7 +72,7 @@ def _queued(path: Path, profile: Qos) -> Iterator[Issue]:
                 "a meter, remove the key 'mechanism'"
             ),
         )
-    for key, rate in (("max_rate", towards), ("min_rate", profile.min_rate)):
+    for key, rate in (("max_rate", inbound_rate), ("min_rate", profile.min_rate)):
         if rate is not None and rate_bits(rate) > MOST_RATE:
             yield Issue(
                 (*path, key), f"rate {rate} is higher than a queue supports", "use a rate of at most 34gbit"
@@ -71,48 +80,53 @@ def _queued(path: Path, profile: Qos) -> Iterator[Issue]:
 
 
 def _above_max(path: Path, profile: Qos) -> Iterator[Issue]:
-    out = _way(profile.max_rate, inbound=False)
-    if profile.min_rate is not None and out is not None and rate_bits(profile.min_rate) > rate_bits(out):
+    outbound_rate = _way(profile.max_rate, inbound=False)
+    if (
+        profile.min_rate is not None
+        and outbound_rate is not None
+        and rate_bits(profile.min_rate) > rate_bits(outbound_rate)
+    ):
         message = (
-            f"min_rate {profile.min_rate} cannot be guaranteed, because it is higher than max_rate {out}"
+            f"min_rate {profile.min_rate} cannot be guaranteed, because it is higher than max_rate "
+            f"{outbound_rate}"
         )
-        yield Issue((*path, "min_rate"), message, f"set min_rate to at most {out}")
+        yield Issue((*path, "min_rate"), message, f"set min_rate to at most {outbound_rate}")
     for inbound in (True, False):
         burst, rate = _way(profile.burst, inbound), _way(profile.max_rate, inbound)
         if burst is None:
             continue
-        where: Path = (*path, "burst")
+        burst_path: Path = (*path, "burst")
         if rate is None:
-            yield Issue(where, "'burst' has no effect without 'max_rate'", "add 'max_rate: ...'")
+            yield Issue(burst_path, "'burst' has no effect without 'max_rate'", "add 'max_rate: ...'")
             return
         if burst_bits(burst) > rate_bits(rate):
             message = (
                 f"burst {burst} is too large. The maximum burst is one second of traffic at the max_rate "
                 f"({rate})"
             )
-            yield Issue(where, message, f"set 'burst' to at most {rate}")
+            yield Issue(burst_path, message, f"set 'burst' to at most {rate}")
             return
 
 
 def _way(value: BothWays | None, inbound: bool) -> str | None:
-    found: str | None = None if value is None else value.way(inbound)
-    return found
+    setting: str | None = None if value is None else value.way(inbound)
+    return setting
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:
-    """The profile of an interface is enforced, or refused with a remedy."""
-    hidden, without = _hidden(subject), dict(unqueued(subject.topology, may_be_kernel))
+    """Report the QoS and storm control settings of interfaces that their bridge cannot enforce."""
+    linux_bridges, without_queues = _hidden(subject), dict(unqueued(subject.topology, may_be_kernel))
     paths: dict[str, Path] = {placed.end: (*placed.path, "qos") for placed in subject.interfaces}
-    for end, bridge in without.items():
+    for end, bridge in without_queues.items():
         path = paths.get(end, ("nodes", end, "rate"))
         yield Issue(path, f"bridge '{bridge}' has 'datapath: netdev', but {NO_QUEUES}", WITHOUT_QUEUES)
     for placed in subject.interfaces:
-        yield from interface_profile(subject, placed, hidden.get(placed.end))
-        if placed.end in hidden and subject.topology.storm(placed.end):
+        yield from interface_profile(subject, placed, linux_bridges.get(placed.end))
+        if placed.end in linux_bridges and subject.topology.storm(placed.end):
             yield Issue(
                 (*placed.path, "storm") if placed.interface.storm else placed.path,
                 (
-                    f"endpoint '{placed.end}' is linked to Linux bridge '{hidden[placed.end]}', which "
+                    f"endpoint '{placed.end}' is linked to Linux bridge '{linux_bridges[placed.end]}', which "
                     "cannot enforce storm control"
                 ),
                 (
@@ -123,15 +137,21 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
 
 
 def interface_profile(subject: Subject, placed: Placed, hidden_by: str | None) -> Iterator[Issue]:
-    """The rate profile of one interface. hidden_by: the Linux bridge that it is behind."""
+    """Check that the QoS profile of an interface exists and can be enforced.
+
+    `hidden_by` is the Linux bridge to which the interface is linked, or None.
+    """
     name = placed.interface.qos
     if name is None:
         return
     path: Path = (*placed.path, "qos")
     if name not in subject.topology.qos:
         if not subject.is_broken("qos", name):
-            known = list(subject.topology.qos)
-            remedy = subject.suggestion(name, known, "the profiles are") or "declare the profile under 'qos'"
+            profile_names = list(subject.topology.qos)
+            remedy = (
+                subject.suggestion(name, profile_names, "the profiles are")
+                or "declare the profile under 'qos'"
+            )
             yield Issue(path, f"unknown profile '{name}'", remedy)
         return
     profile = subject.topology.qos[name]
@@ -178,12 +198,12 @@ def _smaller_than_a_frame(
 
 
 def _hidden(subject: Subject) -> dict[str, str]:
-    """Endpoint -> the Linux bridge that it is behind."""
+    """Map each endpoint that is linked to a Linux bridge to the name of that bridge."""
     return {
-        end: other
+        end: peer
         for wired in subject.wired
-        for end, _, other in wired.nodes
-        if isinstance(subject.topology.nodes.get(split_end(other)[0]), LinuxBridge)
+        for end, _, peer in wired.nodes
+        if isinstance(subject.topology.nodes.get(split_end(peer)[0]), LinuxBridge)
         and subject.topology.interface(end) is not None
     }
 

@@ -1,4 +1,4 @@
-"""Checks of guaranteed rates: each is enforced somewhere, and together they do not exceed the capacity."""
+"""Validate the guaranteed rates (`min_rate`) of a topology against the capacity of its ports."""
 
 from __future__ import annotations
 
@@ -19,23 +19,30 @@ from vswitchctl.plurals import counted
 from vswitchctl.topology.checks.subject import Issue, Subject
 
 MOST_QUEUES = 4096
-"""Maximum per topology. ovs-vswitchd sets all again whenever a port comes or goes: 0.2 s for so many."""
+"""The maximum number of QoS queues in a topology.
+
+ovs-vswitchd reconfigures all queues whenever a port is added or deleted, which takes 0.2 s for this many
+queues.
+"""
 
 
 def may_be_kernel(bridge: Bridge) -> bool:
-    """Only the host knows the datapath of 'datapath: auto': `planning/refuse.py`."""
+    """Return whether a bridge may use the kernel datapath.
+
+    Only the host can resolve 'datapath: auto', so `features/qos/plan.py` checks the bridge again on the host.
+    """
     return bridge.datapath != "netdev"
 
 
 def guarantees(subject: Subject) -> Iterator[Issue]:
-    """Guaranteed rates are enforced somewhere, and together do not exceed the capacity."""
+    """Check that a queue enforces each guaranteed rate, and that the rates fit each port's capacity."""
     topology = subject.topology
     ends = attachments(topology) if may_have_queues(topology) else {}
     refused = {end for end, _ in unqueued(topology, may_be_kernel)}
     senders = [end for end in ends if end not in refused and guaranteed_rate(topology, end)]
     if not senders:
         return
-    count, held, short = 0, set[str](), list[QueuedPort]()
+    count, enforced, overcommitted_ports = 0, set[str](), list[QueuedPort]()
     for port in queued_ports(topology, may_be_kernel, ends, ends):
         count += len(port.guaranteed)
         if count > MOST_QUEUES:
@@ -52,24 +59,24 @@ def guarantees(subject: Subject) -> Iterator[Issue]:
                 ),
             )
             return
-        held |= port.guaranteed.keys()
+        enforced |= port.guaranteed.keys()
         if port.rate and port.promised > port.rate:
             if isinstance(topology.nodes.get(port.end), Uplink):
                 yield _overcommitted(port)
             else:
-                short.append(port)
-    yield from _held_nowhere(topology, [end for end in senders if end not in held])
-    yield from _short(topology, short)
+                overcommitted_ports.append(port)
+    yield from _held_nowhere(topology, [end for end in senders if end not in enforced])
+    yield from _short(topology, overcommitted_ports)
 
 
 def _overcommitted(uplink: QueuedPort) -> Issue:
-    most = max(uplink.guaranteed, key=lambda end: uplink.guaranteed[end])
+    largest_sender = max(uplink.guaranteed, key=lambda end: uplink.guaranteed[end])
     return Issue(
         ("nodes", uplink.end, "rate"),
         (
             f"the uplink's rate is only {rate_text(uplink.rate)}, but the min_rate values of "
             f"{counted(len(uplink.guaranteed), 'interface')} add up to {rate_text(uplink.promised)}. "
-            f"Endpoint '{most}' has the highest min_rate"
+            f"Endpoint '{largest_sender}' has the highest min_rate"
         ),
         f"lower the min_rate values so that their sum is at most {rate_text(uplink.rate)}",
     )
@@ -89,7 +96,7 @@ def _held_nowhere(topology: Topology, senders: list[str]) -> Iterator[Issue]:
 
 
 def _short(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
-    """Interfaces with a max_rate below the sum of guarantees of all that may send to them."""
+    """Warn about interfaces whose `max_rate` is below the sum of their senders' guaranteed rates."""
     by_end = {port.end: port for port in ports}
     for profile, ends in _by_profile(topology, list(by_end)).items():
         worst = max((by_end[end] for end in ends), key=lambda port: port.promised / port.rate)
@@ -106,11 +113,11 @@ def _short(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
 
 
 def _by_profile(topology: Topology, ends: list[str]) -> dict[str, list[str]]:
-    found = defaultdict[str, list[str]](list)
+    ends_by_profile = defaultdict[str, list[str]](list)
     for end in ends:
         interface = topology.interface(end)
-        found[(interface and interface.qos) or ""].append(end)
-    return found
+        ends_by_profile[(interface and interface.qos) or ""].append(end)
+    return ends_by_profile
 
 
 def _some(ends: list[str]) -> str:

@@ -1,4 +1,4 @@
-"""Rate limits of a topology as meters need them: whole kilobits and packets, each with its burst. Pure."""
+"""Compile the rate limits of a topology into meter rates and bursts, in whole kilobits or packets."""
 
 from __future__ import annotations
 
@@ -18,15 +18,18 @@ from vswitchctl.model.switch import Limit, PortLimits
 from vswitchctl.model.topology import Interface, Network, Qos, Topology, Uplink
 
 BURST_PART = 4
-"""Divisor of the rate: the default burst is a quarter of a second. A TCP sender that loses the end of a
-flight waits for 200 ms at least (TCP_RTO_MIN in Linux' net/tcp.h), and what the meter gathers meanwhile must
-fit its burst: with 100 ms, TCP got half of the rate, with 250 ms 98% of it."""
+"""The default burst is the rate divided by this number, which gives 250 ms of traffic.
+
+A TCP sender that loses the last segments in flight pauses for at least 200 ms (TCP_RTO_MIN in Linux's
+net/tcp.h). The burst must hold the tokens that the meter accumulates during this pause. In measurements, TCP
+reached half of the rate with a burst of 100 ms, and 98% with 250 ms.
+"""
 
 FRAMES = 2
-"""Minimum burst in frames of the interface, or slow limits would let no frame pass."""
+"""The default burst holds at least this many full-size frames, so that low rates still pass frames."""
 
 HEADER = 18
-"""Octets of an Ethernet header and an 802.1Q tag: meters count them, the MTU does not."""
+"""The bytes of an Ethernet header and an 802.1Q tag. Meters count these bytes, but the MTU does not."""
 
 
 def port_limits(
@@ -74,7 +77,7 @@ def _limits(
 
 
 def limits_what_comes_in(topology: Topology, end: str) -> bool:
-    """Whether a meter limits traffic to the endpoint."""
+    """Return whether a meter limits the traffic to the endpoint."""
     interface = topology.interface(end)
     profile = topology.qos.get(interface.qos or "") if interface is not None else None
     if profile is None:
@@ -84,12 +87,12 @@ def limits_what_comes_in(topology: Topology, end: str) -> bool:
 
 
 def _way(value: BothWays | None, inbound: bool) -> int | None:
-    found: int | None = None if value is None else value.way(inbound)
-    return found
+    setting: int | None = None if value is None else value.way(inbound)
+    return setting
 
 
 def _rate(profile: Qos, frame: int, inbound: bool) -> Limit | None:
-    """Rate and burst in kilobits."""
+    """Return a profile's rate and burst for one direction in kilobits, or None if there is no limit."""
     if profile.max_rate is None or profile.max_rate.way(inbound) is None:
         return None
     rate = rate_bits(profile.max_rate.way(inbound)) // 1000
@@ -124,7 +127,11 @@ def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> l
 def _links_to_limits(
     plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
 ) -> dict[tuple[str, str], tuple[int, ...]]:
-    """Return the links of each broadcast tree, if another bridge has a rate-limited endpoint in the tree."""
+    """Return the ports on which each bridge floods a network's frames to other switches.
+
+    The result includes a (bridge, network) pair only if the network has an endpoint with an inbound rate
+    limit on another bridge.
+    """
     if not receivers:
         return {}
     return {

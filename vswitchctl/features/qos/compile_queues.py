@@ -1,4 +1,4 @@
-"""QoS queues of ports: guaranteed rates, and rate limits that queues enforce. Pure."""
+"""Compile the QoS queues of ports, which enforce guaranteed rates and queue-based rate limits."""
 
 from __future__ import annotations
 
@@ -27,20 +27,25 @@ from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.topology.queries.current_hosts import expected
 
 DEFAULT_QUEUE = 0
-"""The queue of packets without a set_queue action, ovs-vswitchd.conf.db(5)."""
+"""Open vSwitch uses this queue for packets without a set_queue action (ovs-vswitchd.conf.db(5))."""
 
 
 def queue_number(number: int) -> int:
-    """The queue of an interface's packets, on every port. number: among those with limits, from 0.
+    """Return the ID of the queue that carries an interface's packets on every port.
 
-    At most 16,384, and the kernel's datapath has 61,440 (dpif_netlink_queue_to_priority).
+    `number` is the zero-based index of the interface among the rate-limited interfaces. The ID is at most
+    16,384, and the kernel datapath supports 61,440 queues (dpif_netlink_queue_to_priority).
     """
     return DEFAULT_QUEUE + 1 + number
 
 
 @dataclass(frozen=True, slots=True)
 class _Queues:
-    """ports: (bridge, end) -> its queues. remarks: of interfaces that lack a queue their profile needs."""
+    """The compiled QoS queues of this host.
+
+    `ports` maps (bridge, interface or uplink) to the queues of that port. `remarks` contains an error for
+    each interface or uplink that needs a queue on a datapath without queues.
+    """
 
     ports: Mapping[tuple[str, str], QueuesSpec] = field(default_factory=dict)
     remarks: Mapping[Owner, Remark] = field(default_factory=dict)
@@ -59,9 +64,9 @@ def _queues(
     def on_kernel(bridge: Bridge) -> bool:
         return datapath_type(bridge, facts) == "system"
 
-    here = local_part(topology, host, home)
-    with_guests, _ = expected(topology, here, host)
-    ports = attachments(with_guests)
+    local = local_part(topology, host, home)
+    with_incoming_vms, _ = expected(topology, local, host)
+    ports = attachments(with_incoming_vms)
     return _Queues(
         {
             (ports[port.end], port.end): QueuesSpec(
@@ -69,19 +74,19 @@ def _queues(
                 tuple(
                     sorted(
                         Guarantee(
-                            queue_number(numbers[end]), least, Owner(topology.name, f"interfaces/{end}")
+                            queue_number(numbers[end]), min_rate, Owner(topology.name, f"interfaces/{end}")
                         )
-                        for end, least in port.shares.items()
+                        for end, min_rate in port.shares.items()
                     )
                 ),
             )
-            for port in queued_ports(with_guests, on_kernel, attachments(here), ports)
+            for port in queued_ports(with_incoming_vms, on_kernel, attachments(local), ports)
         },
         {
             Owner(topology.name, entity_of(end)): Remark(
                 "failed", f"bridge '{bridge}': {NO_QUEUES}; {WITHOUT_QUEUES}"
             )
-            for end, bridge in unqueued(here, on_kernel)
+            for end, bridge in unqueued(local, on_kernel)
         },
     )
 

@@ -1,4 +1,4 @@
-"""Check queues of ports: the kernel may lack those that Open vSwitch's database has."""
+"""Check that the QoS queues in the Open vSwitch database also exist in the kernel."""
 
 from __future__ import annotations
 
@@ -14,7 +14,11 @@ _finding = partial(FindingView, area="switch", check="queues")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Silent where no port has queues. Open vSwitch does not look again at a qdisc that it has made."""
+    """Report whether the QoS queues of the ports exist in the kernel.
+
+    Open vSwitch does not notice if a qdisc that it created is deleted. The check reports nothing if no port
+    has queues.
+    """
     for device, queue in sorted(facts.queued.items()):
         if not queue:
             yield _finding(

@@ -1,9 +1,11 @@
-"""Ports with QoS queues, and the rates guaranteed there to each sender. Pure.
+"""Find the ports that need QoS queues, and the rate that each port guarantees to each sender.
 
-A guaranteed rate (`min_rate`) holds where packets leave the kernel's datapath by a device that is slower than
-its senders: at uplinks, and at interfaces with a `max_rate` that a queue enforces. The kernel keeps a
-packet's queue (its priority) across patch ports, but not across veth pairs and tunnels; so senders and ports
-are matched within the bridges that patch ports join.
+A guaranteed rate (`min_rate`) applies where packets leave the kernel datapath through a bottleneck. The
+bottlenecks are uplinks, and interfaces whose `max_rate` is enforced by a queue.
+
+The kernel preserves a packet's queue (its priority) across patch ports, but not across veth pairs or tunnels.
+A port therefore guarantees rates only to senders on its own bridge or on bridges that patch ports connect to
+it.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ NO_QUEUES = (
     "datapath. The userspace datapath does not keep traffic in separate queues, so congestion on one port "
     "causes packet loss on other ports"
 )
-"""tests/dataplane/test_mechanisms.py shows both."""
+"""`tests/dataplane/test_mechanisms.py` demonstrates why queues fail on the userspace datapath."""
 
 WITHOUT_QUEUES = (
     "to use queues, run 'modprobe openvswitch' and set 'datapath' to 'auto' or 'system'. To work without "
@@ -31,10 +33,11 @@ WITHOUT_QUEUES = (
 
 
 class QueuedPort(NamedTuple):
-    """A port with queues. end: the uplink or 'node:interface' that it leads to.
+    """A bridge port that has QoS queues.
 
-    rate: of all queues together, in bit/s; 0: the speed of the device. guaranteed: sender -> bit/s, as
-    declared.
+    `end` is the uplink or 'node:interface' that is connected to the port. `rate` is the total rate of all
+    queues in bit/s, or 0 for the link speed of the device. `guaranteed` maps each sender to its declared
+    minimum rate in bit/s.
     """
 
     end: str
@@ -43,29 +46,33 @@ class QueuedPort(NamedTuple):
 
     @property
     def promised(self) -> int:
-        """The sum of all guarantees, in bit/s."""
+        """Return the sum of the guaranteed rates on this port, in bit/s."""
         return sum(self.guaranteed.values())
 
     @property
     def shares(self) -> Mapping[str, int]:
-        """The guarantees that can be kept: where they exceed the rate, each is reduced in proportion.
+        """Return the guaranteed rates, scaled down proportionally if their sum exceeds the port's rate.
 
-        Else queues would exceed the rate: in tc-htb(8) a class has its own one whatever its parent's is.
+        Without scaling, the queues would exceed the port's rate. An HTB class always gets its own rate,
+        regardless of the rate of its parent (tc-htb(8)).
         """
         promised = self.promised
         if not self.rate or promised <= self.rate:
             return self.guaranteed
-        return {end: least * self.rate // promised for end, least in self.guaranteed.items()}
+        return {end: min_rate * self.rate // promised for end, min_rate in self.guaranteed.items()}
 
 
 def guaranteed_rate(topology: Topology, end: str) -> int:
-    """The guaranteed sending rate of 'node:interface' in bit/s; 0 for none."""
+    """Return the guaranteed outbound rate of an interface in bit/s, or 0 if it has no guarantee."""
     profile = profile_of(topology, end)
     return 0 if profile is None or profile.min_rate is None else rate_bits(profile.min_rate)
 
 
 def queue_rate(topology: Topology, end: str) -> int:
-    """The rate of the queues towards 'node:interface', or out of an uplink, in bit/s; 0 for none."""
+    """Return the rate limit that queues enforce towards an interface or out of an uplink.
+
+    The rate is in bit/s, and 0 means no limit.
+    """
     node = topology.nodes.get(end)
     if isinstance(node, Uplink):
         return 0 if node.rate is None else rate_bits(node.rate)
@@ -77,24 +84,27 @@ def queue_rate(topology: Topology, end: str) -> int:
 
 
 def profile_of(topology: Topology, end: str) -> Qos | None:
-    """The profile that 'node:interface' names; None for uplinks, and where it names none that exists."""
+    """Return the QoS profile of an interface, or None for an uplink or a missing profile."""
     interface = topology.interface(end) if topology.qos else None
     return None if interface is None else topology.qos.get(interface.qos or "")
 
 
 def may_have_queues(topology: Topology) -> bool:
-    """False where nothing declares a rate: then no interface needs a look."""
+    """Return whether the topology has any QoS profile or uplink rate.
+
+    Callers use this quick test to avoid examining every interface.
+    """
     uplinks = (node for node in topology.nodes.values() if type(node) is Uplink)
     return bool(topology.qos) or any(node.rate is not None for node in uplinks)
 
 
 def attachments(topology: Topology) -> Mapping[str, str]:
-    """Interface or uplink -> the Open vSwitch bridge that it is linked to."""
+    """Map each interface and uplink to the Open vSwitch bridge to which it is linked."""
     return {
-        end: other
+        end: peer
         for link in topology.links
-        for end, other in link.ways
-        if isinstance(topology.nodes.get(other), Bridge)
+        for end, peer in link.ways
+        if isinstance(topology.nodes.get(peer), Bridge)
         and (topology.interface(end) is not None or isinstance(topology.nodes.get(end), Uplink))
     }
 
@@ -105,43 +115,43 @@ def queued_ports(
     senders: Mapping[str, str],
     ports: Mapping[str, str],
 ) -> Iterator[QueuedPort]:
-    """Every port that needs queues.
+    """Yield each port that needs QoS queues.
 
-    on_kernel: whether a bridge is on the kernel datapath. senders, ports: see `attachments`; those that send,
-    and those to examine.
+    `on_kernel` checks whether a bridge uses the kernel datapath. `senders` contains the sending interfaces,
+    and `ports` contains the interfaces and uplinks to examine. Both arguments map a name to its bridge.
     """
-    joined = _joined_bridges(topology, on_kernel)
+    bridge_groups = _joined_bridges(topology, on_kernel)
     domains = _routed_domains(topology)
     guaranteed = defaultdict[tuple[str, str], dict[str, int]](dict)
     for end, bridge in senders.items():
         rate = guaranteed_rate(topology, end)
         interface = topology.interface(end)
-        if rate and interface is not None and bridge in joined and interface.network in domains:
-            guaranteed[joined[bridge], domains[interface.network]][end] = rate
+        if rate and interface is not None and bridge in bridge_groups and interface.network in domains:
+            guaranteed[bridge_groups[bridge], domains[interface.network]][end] = rate
     for end, bridge in ports.items():
-        if bridge not in joined:
+        if bridge not in bridge_groups:
             continue
         reached = {domains[network] for network in _networks(topology, end) if network in domains}
         rate = queue_rate(topology, end)
         if not rate and not isinstance(topology.nodes.get(end), Uplink):
             continue
-        found = {
-            sender: least
+        sender_rates = {
+            sender: min_rate
             for domain in sorted(reached)
-            for sender, least in guaranteed.get((joined[bridge], domain), {}).items()
+            for sender, min_rate in guaranteed.get((bridge_groups[bridge], domain), {}).items()
             if sender != end
         }
-        if rate or found:
-            yield QueuedPort(end, rate, found)
+        if rate or sender_rates:
+            yield QueuedPort(end, rate, sender_rates)
 
 
 def entity_of(end: str) -> str:
-    """The entity of 'node:interface' or an uplink, as in plans and statuses."""
+    """Return the name under which plans and statuses list an interface or an uplink."""
     return f"interfaces/{end}" if ":" in end else f"nodes/{end}"
 
 
 def unqueued(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Iterator[tuple[str, str]]:
-    """(interface or uplink, bridge) where a queue is declared and the bridge's datapath has none."""
+    """Yield (interface or uplink, bridge) for each port that needs queues on a datapath without queues."""
     for end, bridge in attachments(topology).items() if may_have_queues(topology) else ():
         node = topology.nodes[bridge]
         if not isinstance(node, Bridge) or on_kernel(node):
@@ -151,7 +161,10 @@ def unqueued(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Iterato
 
 
 def _joined_bridges(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Mapping[str, str]:
-    """Bridge of the kernel datapath -> a representative of all that patch ports join it with."""
+    """Group the bridges on the kernel datapath that are connected by patch ports.
+
+    The result maps each bridge to the representative bridge of its group.
+    """
     kernel = {name for name, node in topology.nodes.items() if isinstance(node, Bridge) and on_kernel(node)}
     places = placement(topology)
     patches = (
@@ -165,7 +178,7 @@ def _joined_bridges(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> 
 
 
 def _routed_domains(topology: Topology) -> Mapping[str, str]:
-    """Network -> a representative of all that routers join it with."""
+    """Group the networks that routers connect, and map each network to its group's representative."""
     routed = (
         (router.networks[0], network) for router in topology.routers.values() for network in router.networks
     )
@@ -177,7 +190,7 @@ def _representatives(names: Iterable[str], pairs: Iterable[tuple[str, str]]) -> 
 
 
 def _networks(topology: Topology, end: str) -> tuple[str, ...]:
-    """The networks of an interface or an uplink."""
+    """Return the networks of an interface or an uplink."""
     interface, node = topology.interface(end), topology.nodes.get(end)
     if interface is not None:
         return (interface.network,)

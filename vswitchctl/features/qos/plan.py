@@ -31,23 +31,24 @@ def refuse_uplink_queues(
     qdiscs: Callable[[], Mapping[str, str]],
     speeds: Callable[[Collection[str]], Mapping[str, int]],
 ) -> None:
-    """Raise Conflict; nothing was touched.
+    """Raise Conflict if an uplink's queues would replace an existing qdisc or exceed the link speed.
 
-    here: the part of the topology on this host. qdiscs: device -> the kind of qdisc that it was given, for
-    what it sends. speeds: of devices, in bit/s, without those that do not report it.
+    The check changes nothing on the host. `here` is the part of the topology on this host. `qdiscs` returns
+    the kind of egress qdisc that is configured on each device. `speeds` returns the link speeds in bit/s, and
+    omits devices that report no speed.
     """
     if not may_have_queues(here):
         return
     ends = attachments(here)
     ports = {
         device: port
-        for port in queued_ports(here, lambda one: datapath_type(one, facts) == "system", ends, ends)
+        for port in queued_ports(here, lambda bridge: datapath_type(bridge, facts) == "system", ends, ends)
         if isinstance(node := here.nodes.get(port.end), Uplink)
         for device in node.interfaces
     }
     if not ports:
         return
-    given, fast = qdiscs(), speeds(ports.keys())
+    existing_qdiscs, link_speeds = qdiscs(), speeds(ports.keys())
     queued = {
         device
         for key, spec in ovs.owned.ports.items()
@@ -55,18 +56,18 @@ def refuse_uplink_queues(
         for device in spec.devices(key.name)
     }
     for device, port in ports.items():
-        if device in given and device not in queued:
+        if device in existing_qdiscs and device not in queued:
             raise Conflict(
                 (
                     f"nodes/{port.end}: vswitchctl cannot create queues on device '{device}' without "
-                    f"replacing the existing egress qdisc ({given[device]})"
+                    f"replacing the existing egress qdisc ({existing_qdiscs[device]})"
                 ),
                 (
                     f"delete the qdisc with 'tc qdisc del dev {device} root', or remove 'rate' and "
                     "'min_rate' from the topology"
                 ),
             )
-        _refuse_too_much(device, port, fast.get(device, 0))
+        _refuse_too_much(device, port, link_speeds.get(device, 0))
 
 
 def _refuse_too_much(device: str, port: QueuedPort, speed: int) -> None:
@@ -86,31 +87,33 @@ def _refuse_too_much(device: str, port: QueuedPort, speed: int) -> None:
 
 
 def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[str], int | None]) -> None:
-    """Raise Conflict where a datapath lacks the queues or meters for the file's rate limits.
+    """Raise Conflict if a datapath lacks the queues or meters that the topology's rate limits need.
 
-    most_meters: type of a datapath -> the highest id of a meter there, None where it is not known yet.
+    `most_meters` returns the highest meter ID of a datapath type, or None if that ID is not known yet.
     """
-    without = [
-        entity_of(end) for end, _ in unqueued(topology, lambda one: datapath_type(one, facts) == "system")
+    unsupported = [
+        entity_of(end)
+        for end, _ in unqueued(topology, lambda bridge: datapath_type(bridge, facts) == "system")
     ]
-    if without:
+    if unsupported:
         raise Conflict(
-            f"{join_first(without)}: this host uses the userspace datapath, but {NO_QUEUES}", WITHOUT_QUEUES
+            f"{join_first(unsupported)}: this host uses the userspace datapath, but {NO_QUEUES}",
+            WITHOUT_QUEUES,
         )
     if not topology.limited():
         return
     needed = meter_id(len(topology.limited()), 0)
     types = {datapath_type(node, facts) for node in topology.nodes.values() if isinstance(node, Bridge)}
     for kind in sorted(types):
-        most = most_meters(kind)
-        if most is not None and most < needed:
+        max_id = most_meters(kind)
+        if max_id is not None and max_id < needed:
             message = (
                 (
-                    f"the {kind} datapath of this host has only {most} meters, but the rate limits need "
+                    f"the {kind} datapath of this host has only {max_id} meters, but the rate limits need "
                     "meter IDs "
                     f"up to {needed}, so max_rate, max_pps and storm would have no effect"
                 )
-                if most
+                if max_id
                 else f"the {kind} datapath of this host has no meters, so max_rate, max_pps and storm would "
                 "have no effect"
             )

@@ -26,9 +26,9 @@ def _limit_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 
 
 def _limit_stage(context: Context, number: int) -> Stage | None:
-    """Return the stage of a step that passes the packet through a meter.
+    """Describe the rate limit of a trace step, or return None if the step uses no meter.
 
-    A trace cannot tell whether the meter would drop the packet, because that depends on the current rate.
+    A trace cannot predict whether the meter would drop the packet, because that depends on the current rate.
     """
     step, cause = context.walk.steps[number], context.cause(number)
     if cause is None or not any(action.startswith("meter:") for action in step.actions):
@@ -59,7 +59,8 @@ def _profile_limit(context: Context, end: str, *, inbound: bool) -> str:
     return f"{end} may {'receive' if inbound else 'send'} {' and '.join(rates)}"
 
 
-# The tables for packet rates are not listed, because the stage of the previous table names both rates.
+# The OpenFlow tables that limit the packet rate need no trace stage. The stage of the preceding table already
+# describes both the bit rate and the packet rate.
 HOOKS = TraceHooks(
     stages=(StageDefinition("switch", (STORM, UNKNOWN_STORM, QOS_FROM, QOS_TO), _limit_stages),)
 )

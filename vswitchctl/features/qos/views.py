@@ -29,26 +29,29 @@ KINDS: tuple[tuple[Direction, str], ...] = (
     ("out", "rate"), ("out", "packets"), ("in", "rate"), ("in", "packets"),
     ("out", "broadcast"), ("out", "multicast"), ("out", "unknown-unicast"),
 )  # fmt: skip
-"""What the meter of each slot limits, seen from the interface; `openflow_apps/qos/app.py` has the slots."""
+"""The direction and the kind of limit for each of a port's meters, in the order of the meter IDs.
+
+The direction is relative to the interface. `openflow_apps/qos/app.py` defines the order.
+"""
 
 NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)
-"""Counters of a meter that was added between two replies of the switch."""
+"""The zero counters that are shown for a meter that is too new to be in the switch's statistics."""
 
 
 def qos_views(stored: Stored) -> Iterator[QosView]:
-    """Every profile, in the order of the file."""
-    used: dict[str, list[str]] = defaultdict(list)
+    """Yield a view of each QoS profile, in the order of the topology file."""
+    users_by_profile: dict[str, list[str]] = defaultdict(list)
     for end, interface in stored.topology.endpoints().items():
-        used[interface.qos or ""].append(end)
+        users_by_profile[interface.qos or ""].append(end)
     for name, profile in stored.topology.qos.items():
         declared = declared_fields(stored, "qos", name, profile)
-        yield QosView(**declared, profile=profile, interfaces=tuple(used[name]))
+        yield QosView(**declared, profile=profile, interfaces=tuple(users_by_profile[name]))
 
 
 def meter_views(
     names: HostNames, bridge: str, meters: MeterTable, counts: Mapping[int, MeterCount]
 ) -> Iterator[MeterView]:
-    """Every meter of a bridge, ours and others', by id."""
+    """Yield a view of each meter of a bridge, sorted by ID. Include the meters of other programs."""
     owner = names.bridge(bridge).owner
     stored = names.intent.get(owner.topology)
     ends = {number: end for end, number in (stored.meters if stored is not None else {}).items()}
@@ -90,7 +93,10 @@ def queue_views(
     queues: tuple[PortQueue, ...],
     counts: Mapping[str, Mapping[tuple[int, int], QueueCount]],
 ) -> tuple[QueueView, ...]:
-    """counts: by bridge; then by port and queue."""
+    """Return a view of each QoS queue with its counters.
+
+    `counts` contains the counters, keyed first by bridge and then by (port number, queue ID).
+    """
     by_port = defaultdict[tuple[str, int], dict[int, QueueCount]](dict)
     for bridge, counters in counts.items():
         for (port, queue), count in counters.items():
@@ -99,11 +105,11 @@ def queue_views(
     for entry in queues:
         number = names.ofports.get(entry.port)
         spec = names.ports.get(entry.port)
-        counted = by_port.get((entry.port.bridge, number or 0), {})
+        port_counts = by_port.get((entry.port.bridge, number or 0), {})
         sent = [
-            counted[queue]
-            for queue in (counted if entry.number is None else [entry.number])
-            if queue in counted
+            port_counts[queue]
+            for queue in (port_counts if entry.number is None else [entry.number])
+            if queue in port_counts
         ]
         views.append(
             QueueView(
@@ -117,7 +123,9 @@ def queue_views(
                 errors=sum(count.errors for count in sent) if sent else None,
             )
         )  # fmt: skip
-    return tuple(sorted(views, key=lambda v: (v.bridge, v.port, -1 if v.queue is None else v.queue)))
+    return tuple(
+        sorted(views, key=lambda view: (view.bridge, view.port, -1 if view.queue is None else view.queue))
+    )
 
 
 class QosCounterService:
@@ -128,32 +136,40 @@ class QosCounterService:
         self._loop = loop
 
     def meters(self, bridge: str | None = None) -> tuple[MeterView, ...]:
-        """Meters of our bridges, or of one, with what they counted. Raises NotFound, Unreachable."""
+        """Return the meters and their counters for one bridge, or for all managed bridges.
+
+        Raise NotFound for an unknown bridge, and Unreachable if the switch does not reply.
+        """
         names = self._flows.names()
         return tuple(view for name in _bridges(names, bridge) for view in self._meters(names, name))
 
     def _meters(self, names: HostNames, bridge: str) -> Iterator[MeterView]:
-        """None where the datapath has no meters."""
+        """Yield the meters of a bridge. Yield nothing if the datapath does not support meters."""
         openflow = self._loop.at(bridge).openflow
         with suppress(ApplyError):
-            read = openflow.read_meters(bridge)
+            meters = openflow.read_meters(bridge)
             counts = openflow.meter_counts(bridge)
-            yield from meter_views(names, bridge, {**read.owned, **read.foreign}, counts)
+            yield from meter_views(names, bridge, {**meters.owned, **meters.foreign}, counts)
 
     def queues(self, bridge: str | None = None) -> tuple[QueueView, ...]:
-        """QoS and queues of ports of our bridges, foreign ones too. Raises NotFound, Unreachable."""
+        """Return the QoS settings and queues of the ports on one bridge, or on all managed bridges.
+
+        The result includes the queues of other programs. Raise NotFound for an unknown bridge, and
+        Unreachable if the switch does not reply.
+        """
         names = self._flows.names()
         bridges = _bridges(names, bridge)
         queues = tuple(queue for name in bridges for queue in self._loop.at(name).ovs.queues([name]))
         counts: dict[str, Mapping[tuple[int, int], QueueCount]] = {}
         for name in {queue.port.bridge for queue in queues if queue.number is not None or queue.config}:
-            with suppress(ApplyError):  # the kernel counts no queues of this device
+            # The request for queue statistics fails if the kernel has no queue counters for a device.
+            with suppress(ApplyError):
                 counts[name] = self._loop.at(name).openflow.queue_counts(name)
         return queue_views(names, queues, counts)
 
 
 def _bridges(names: HostNames, bridge: str | None) -> tuple[str, ...]:
-    """Raises NotFound."""
+    """Return the given bridge, or all bridges if `bridge` is None. Raise NotFound if it is unknown."""
     if bridge is None:
         return tuple(sorted(names.bridges))
     names.bridge(bridge)
