@@ -1,11 +1,16 @@
-"""Gratuitous ARP and unsolicited neighbour advertisements for addresses that an apply gave to another MAC.
+"""Announce the IP addresses that a topology change has moved to another MAC address.
 
-Neighbours would send to the former MAC until their ARP cache entry ages out, after 45 s on Linux, and hours
-on routers. Each daemon announces to the ports of its own bridges, once their flows are programmed, so no such
-frame crosses a link. Only changes are announced. `migration/arrived_vms.py` does it for live migration.
+The announcements are gratuitous ARP packets and unsolicited neighbour advertisements. Without them,
+neighbours would use the old MAC address until their cache entry expires. That takes 45 s on Linux and hours
+on routers.
 
-The outer addresses of NAT routers are also announced when they are new, when an uplink gets a link, and when
-the daemon starts. On a LAN of several hosts, table lan_to passes only the announcements of the right host.
+Each daemon sends the announcements to the ports of its own bridges after it has installed the flows, so no
+announcement crosses a link between bridges. `migration/arrived_vms.py` sends the announcements after a live
+migration.
+
+The outside addresses of NAT routers are also announced when they are new, when an uplink comes up, and when
+the daemon starts. On a LAN that several hosts share, the table lan_to passes only the announcements of the
+host that serves the address.
 """
 
 from __future__ import annotations
@@ -35,12 +40,15 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.queries.nat import sharing_routers
 
 MAX_FORMER = 10_000
-"""Maximum number of unused addresses of a topology that are kept with their former MAC."""
+"""The maximum number of released IP addresses per topology whose last MAC address is remembered."""
 
 
 @dataclass(slots=True)
 class _Known:
-    """The last examined state of a topology. holders: includes the former ones of unused addresses."""
+    """The version of a topology that was last checked for moved IP addresses.
+
+    `holders` maps each address to its owner. A released address maps to its last owner.
+    """
 
     stored: Stored
     holders: dict[Address, Holder]
@@ -50,7 +58,7 @@ TopologyAddress = tuple[str, Address]
 
 
 class MovedAddresses(AnnouncementSource[TopologyAddress]):
-    """Finds the addresses that have moved, after each pass that applied a new generation."""
+    """Finds the IP addresses that have moved when a new version of a topology is applied."""
 
     name = "announcements of addresses"
     is_rate_limited = True
@@ -100,46 +108,50 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         return topology in self._known
 
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
-        """Addresses that an apply gave to another machine; none for a topology that is new here.
+        """Yield the IP addresses that a new generation of the topology has moved.
 
-        A migration keeps the generation. It is noted, too: a repeated announcement from the former host
-        would draw the machine's traffic back there.
+        A topology that is new on this host yields nothing. A migration does not change the generation and
+        also yields nothing, but the VM's new location is recorded. Otherwise, a repeated announcement from
+        the old host would draw the VM's traffic back to that host.
         """
-        known = self._known.get(name)
-        if known is not None and _same_machines(known.stored, stored):
-            known.stored = stored
+        cached = self._known.get(name)
+        if cached is not None and _same_machines(cached.stored, stored):
+            cached.stored = stored
             return
-        now = holders(stored.topology)
-        former = {} if known is None else known.holders
-        if known is not None and known.stored.generation != stored.generation:
-            yield from moved(former, now)
-        gone = [(address, holder) for address, holder in former.items() if address not in now]
-        self._known[name] = _Known(stored, {**dict(gone[-MAX_FORMER:]), **now})
+        current = holders(stored.topology)
+        former = {} if cached is None else cached.holders
+        if cached is not None and cached.stored.generation != stored.generation:
+            yield from moved(former, current)
+        released = [(address, holder) for address, holder in former.items() if address not in current]
+        self._known[name] = _Known(stored, {**dict(released[-MAX_FORMER:]), **current})
 
     def _new_outer(self, stored: Stored, last: Pass) -> list[Address]:
-        """Return the outer addresses whose placement has changed since the previous call."""
+        """Return the outside NAT addresses whose placement has changed since the previous call."""
         topology = stored.topology
         former = self._outer.pop(topology.name, {})
         if last.ovs is None or not sharing_routers(topology):
             return []
         down = {(key.bridge, last.ovs.ofports.get(key)) for key in last.ovs.down}
-        ports = {at: port for at, port in _ports(stored, last).items() if (at[0], port) not in down}
+        ports = {place: port for place, port in _ports(stored, last).items() if (place[0], port) not in down}
         current = self._outer[topology.name] = placements(topology, ports)
         return [address for address, placement in current.items() if former.get(address) != placement]
 
 
 def _generations(last: Pass) -> dict[str, int]:
-    """Topology -> generation of its programmed flows, even if parts failed."""
-    return {name: one.generation for name, one in last.outcomes.items() if not one.gone}
+    """Return the generation of each topology whose flows are installed, even if some parts failed."""
+    return {name: outcome.generation for name, outcome in last.outcomes.items() if not outcome.gone}
 
 
 def _port_states(last: Pass) -> object:
-    """Return a value that changes when a port is numbered, or gains or loses its link."""
+    """Return a value that changes when a port gets its OpenFlow number, or its link goes up or down."""
     return last.ovs and (last.ovs.ofports, last.ovs.down)
 
 
 def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
-    """Return the numbers of the ports through which the host shares uplinks, in the format of `_ports`."""
+    """Return the OpenFlow numbers of the ports that connect the host itself to shared uplinks.
+
+    The keys are (bridge, endpoint) pairs, as in the result of `_ports`.
+    """
     numbers = {} if last.ovs is None else last.ovs.ofports
     return {
         (key.bridge, HOST_END.format(name)): number
@@ -152,12 +164,12 @@ def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
 
 
 def _same_machines(before: Stored, now: Stored) -> bool:
-    """Whether only policy changed, by the identity of the other parts."""
-    some, others = (
-        (one.topology.nodes, one.topology.links, one.topology.networks, one.topology.routers)
-        for one in (before, now)
+    """Check that two topology versions share the same node, link, network and router objects."""
+    old_parts, new_parts = (
+        (version.topology.nodes, version.topology.links, version.topology.networks, version.topology.routers)
+        for version in (before, now)
     )
-    return same(some, others)
+    return same(old_parts, new_parts)
 
 
 def _ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:

@@ -1,4 +1,4 @@
-"""Checks of gateways and routers: what cannot be routed, or joins tenants by accident, is refused."""
+"""Validate gateways and routers. Refuse unroutable setups and accidental links between tenants."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HOLDS = (
 
 
 def gateways(subject: Subject) -> Iterator[Issue]:
-    """A gateway is an unused host address in one of the network's subnets, and belongs to a router."""
+    """Check that each gateway has a router and is an unused host address in a subnet of its network."""
     for name, network in subject.topology.networks.items():
         if network.gateway and name not in subject.routers and not subject.lacks("routers"):
             yield Issue(
@@ -50,8 +50,8 @@ def gateways(subject: Subject) -> Iterator[Issue]:
 
 def _in_subnet(network: Network, text: str, path: Path, seen: dict[AnyNetwork, str]) -> Iterator[Issue]:
     address = ip_address(text)
-    around = index_subnets(network.subnets).find(address)
-    if around is None:
+    subnet = index_subnets(network.subnets).find(address)
+    if subnet is None:
         listed = list_some(network.subnets)
         remedy = (
             f"choose an address in one of these subnets: {listed}"
@@ -60,21 +60,23 @@ def _in_subnet(network: Network, text: str, path: Path, seen: dict[AnyNetwork, s
         )
         yield Issue(path, f"gateway address {text} is not in any subnet of this network", remedy)
         return
-    if around in seen:
-        message = f"subnet {around} already has the gateway {seen[around]}"
+    if subnet in seen:
+        message = f"subnet {subnet} already has the gateway {seen[subnet]}"
         yield Issue(path, message, "keep only one gateway for each subnet")
-    seen.setdefault(around, text)
-    edge = address == around.network_address or (address.version == 4 and address == around.broadcast_address)
-    if edge and around.prefixlen < around.max_prefixlen - 1:
+    seen.setdefault(subnet, text)
+    is_reserved = address == subnet.network_address or (
+        address.version == 4 and address == subnet.broadcast_address
+    )
+    if is_reserved and subnet.prefixlen < subnet.max_prefixlen - 1:
         yield Issue(
             path,
-            f"gateway address {text} is the network or broadcast address of subnet {around}",
-            f"choose a usable address within the subnet, for example {around.network_address + 1}",
+            f"gateway address {text} is the network or broadcast address of subnet {subnet}",
+            f"choose a usable address within the subnet, for example {subnet.network_address + 1}",
         )
-    if around.is_link_local:
+    if subnet.is_link_local:
         yield Issue(
             path,
-            f"subnet {around} is link-local, and link-local addresses are never routed",
+            f"subnet {subnet} is link-local, and link-local addresses are never routed",
             "choose another subnet, or remove the gateway",
         )
 
@@ -85,8 +87,11 @@ def _around(text: str) -> str:
 
 
 def routers(subject: Subject) -> Iterator[Issue]:
-    """A router has networks with gateways, of its own tenant or of those in its `connects`."""
-    taken: dict[str, str] = {}
+    """Check that each router has networks, and that each network has a gateway and only one router.
+
+    Each network must belong to the router's tenant or to a tenant that the router lists in `connects`.
+    """
+    router_by_network: dict[str, str] = {}
     for name, router in subject.topology.routers.items():
         path: Path = ("routers", name)
         yield from subject.unknown("tenants", router.tenant, (*path, "tenant"))
@@ -97,16 +102,18 @@ def routers(subject: Subject) -> Iterator[Issue]:
                 "list the router's networks under 'networks'",
             )
         for number, network in enumerate(router.networks):
-            where: Path = (*path, "networks", number)
-            yield from subject.unknown("networks", network, where)
-            if network in taken:
+            network_path: Path = (*path, "networks", number)
+            yield from subject.unknown("networks", network, network_path)
+            if network in router_by_network:
                 message = (
-                    f"network '{network}' is already connected to router '{taken[network]}', and a network "
-                    "can have only one router"
+                    f"network '{network}' is already connected to router '{router_by_network[network]}', and "
+                    "a network can have only one router"
                 )
-                yield Issue(where, message, "use a single router for all networks that must reach each other")
-            taken.setdefault(network, name)
-            yield from _member(subject, router, network, where)
+                yield Issue(
+                    network_path, message, "use a single router for all networks that must reach each other"
+                )
+            router_by_network.setdefault(network, name)
+            yield from _member(subject, router, network, network_path)
         yield from _connects(subject, router, path)
 
 
@@ -138,14 +145,14 @@ def _quoted(address: str) -> str:
 
 
 def _connects(subject: Subject, router: Router, path: Path) -> Iterator[Issue]:
-    found = (subject.network(name) for name in router.networks)
-    tenants = {network.tenant for network in found if network is not None}
+    networks = (subject.network(name) for name in router.networks)
+    tenants = {network.tenant for network in networks if network is not None}
     for number, tenant in enumerate(router.connects):
-        where: Path = (*path, "connects", number)
-        yield from subject.unknown("tenants", tenant, where)
+        tenant_path: Path = (*path, "connects", number)
+        yield from subject.unknown("tenants", tenant, tenant_path)
         if tenant == router.tenant:
             yield Issue(
-                where,
+                tenant_path,
                 (
                     f"'connects' cannot list tenant '{tenant}', because the router already belongs to that "
                     "tenant"
@@ -155,31 +162,34 @@ def _connects(subject: Subject, router: Router, path: Path) -> Iterator[Issue]:
         elif tenant not in tenants and tenant in subject.topology.tenants and not subject.lacks("networks"):
             message = f"none of the router's networks belongs to tenant '{tenant}'"
             yield Issue(
-                where,
+                tenant_path,
                 message,
                 "add one of the tenant's networks to the router, or remove the tenant from 'connects'",
             )
 
 
 def apart(subject: Subject) -> Iterator[Issue]:
-    """Networks of different tenants in one router do not overlap; those of one tenant never do."""
+    """Check that the subnets of different tenants do not overlap within one router.
+
+    A separate check already refuses overlapping subnets within one tenant.
+    """
     networks = subject.topology.networks
     for name, router in subject.topology.routers.items():
-        found = [
+        subnets = [
             (subnet, number, network)
             for number, network in enumerate(router.networks)
             if network in networks
             for subnet in routed_subnets(networks[network])
         ]
-        around: list[tuple[AnyNetwork, int, str]] = []
-        # Two subnets overlap only where one contains the other, which then comes later in this order.
-        for one in sorted(found, key=lambda item: (item[0].version, item[0], item[1])):
-            while around and not _overlap(one[0], around[-1][0]):
-                around.pop()
-            for other in around:
-                (a, _, ours), (b, number, theirs) = sorted((one, other), key=lambda item: item[1])
-                if networks[ours].tenant != networks[theirs].tenant:
-                    message = f"subnet {b} of network '{theirs}' overlaps subnet {a} of network '{ours}'"
+        enclosing: list[tuple[AnyNetwork, int, str]] = []
+        # Two subnets overlap only if one subnet contains the other. Sorting puts the larger subnet first.
+        for entry in sorted(subnets, key=lambda item: (item[0].version, item[0], item[1])):
+            while enclosing and not _overlap(entry[0], enclosing[-1][0]):
+                enclosing.pop()
+            for outer_entry in enclosing:
+                (a, _, first), (b, number, second) = sorted((entry, outer_entry), key=lambda item: item[1])
+                if networks[first].tenant != networks[second].tenant:
+                    message = f"subnet {b} of network '{second}' overlaps subnet {a} of network '{first}'"
                     path: Path = ("routers", name, "networks", number)
                     yield Issue(
                         path,
@@ -189,7 +199,7 @@ def apart(subject: Subject) -> Iterator[Issue]:
                             "destination address"
                         ),
                     )
-            around.append(one)
+            enclosing.append(entry)
 
 
 def _overlap(some: AnyNetwork, other: AnyNetwork) -> bool:
@@ -238,37 +248,37 @@ def _inside(inner: AnyNetwork, outer: AnyNetwork) -> bool:
 def _next_hop(
     subject: Subject, router: Router, subnets: RoutedSubnets, route: RouterRoute, path: Path
 ) -> Iterator[Issue]:
-    """The next hop is in a network of the router, and its location is known."""
+    """Check that a route's next hop is in a network of the router, and that its location is known."""
     topology, via = subject.topology, ip_address(route.via)
-    where: Path = (*path, "via")
+    via_path: Path = (*path, "via")
     if via.version != ip_network(route.to).version:
         message = (
             f"next hop {via} is an IPv{via.version} address, but destination {route.to} has a different IP "
             "version"
         )
         yield Issue(
-            where,
+            via_path,
             message,
             "use the same IP version for the destination and the next hop (the IPv6 default route is '::/0')",
         )
         return
-    found = next((name for name, _ in subnets.around(ip_network(route.via))), None)
-    if found is None:
+    network = next((name for name, _ in subnets.around(ip_network(route.via))), None)
+    if network is None:
         if all(name in topology.networks for name in router.networks):
             listed = list_some(subnets.all)
             yield Issue(
-                where,
+                via_path,
                 f"next hop {via} is not in any network of this router",
                 f"choose a next hop in one of these subnets: {listed}",
             )
-    elif route.via in topology.networks[found].gateway:
+    elif route.via in topology.networks[network].gateway:
         yield Issue(
-            where,
+            via_path,
             f"next hop {via} is this router's own address",
             "set 'via' to the address of the next router",
         )
     else:
-        yield from _located(subject, route, found, path)
+        yield from _located(subject, route, network, path)
 
 
 def _located(subject: Subject, route: RouterRoute, network: str, path: Path) -> Iterator[Issue]:
@@ -298,14 +308,18 @@ def _located(subject: Subject, route: RouterRoute, network: str, path: Path) -> 
                 f"'{network}' has no uplink"
             )
         yield Issue((*path, "via"), message, HOLDS)
-    other = subject.macs.get((network, route.mac or ""))
-    if other is not None:
-        message = f"MAC address {route.mac} belongs to endpoint '{other}', not to next hop {route.via}"
+    mac_owner = subject.macs.get((network, route.mac or ""))
+    if mac_owner is not None:
+        message = f"MAC address {route.mac} belongs to endpoint '{mac_owner}', not to next hop {route.via}"
         yield Issue((*path, "mac"), message, "correct the route's 'mac' or 'via'")
 
 
 def _forwards(subject: Subject, route: RouterRoute, end: str, path: Path) -> Iterator[Issue]:
-    """Warn where port security drops replies through an endpoint: their source addresses are not its own."""
+    """Warn if port security would drop the replies that a next hop forwards.
+
+    The source addresses of these replies do not belong to the next hop, so the next hop must list them in
+    `allowed`.
+    """
     network, _, group = end.partition("/")
     interface = (
         subject.topology.networks[network].portgroups[group] if group else subject.topology.interface(end)
@@ -324,11 +338,12 @@ def _forwards(subject: Subject, route: RouterRoute, end: str, path: Path) -> Ite
 
 
 def whole(subject: Subject) -> Iterator[Issue]:
-    """Every network of a router has a path from each bridge where packets enter one of them."""
+    """Check that each network of a router is reachable from every bridge where packets enter the router."""
     for name, router in subject.topology.routers.items():
         entries = subject.wires.entries[name]
         backbone = subject.partitions.backbone
-        # One bridge represents all that are joined without Linux bridges: the first by name.
+        # Bridges that are connected without a Linux bridge form a group. Checking the alphabetically first
+        # bridge of each group is enough.
         bridges = {backbone[bridge]: bridge for bridge in sorted(entries, reverse=True)}
         for number, network in enumerate(router.networks):
             if network in subject.topology.networks:
@@ -338,9 +353,9 @@ def whole(subject: Subject) -> Iterator[Issue]:
 
 def _carried(subject: Subject, network: str, entries: Sequence[str], path: Path) -> Iterator[Issue]:
     topology, part = subject.topology, subject.partitions.part_of(network)
-    away = next((bridge for bridge in entries if part(bridge) != part(entries[0])), None)
-    if away is not None and subject.wires.attached.get(network):
-        message = f"routed network '{network}' has no path from bridge '{away}' to bridge '{entries[0]}'"
+    isolated = next((bridge for bridge in entries if part(bridge) != part(entries[0])), None)
+    if isolated is not None and subject.wires.attached.get(network):
+        message = f"routed network '{network}' has no path from bridge '{isolated}' to bridge '{entries[0]}'"
         yield Issue(path, message, "add links between the bridges that carry the router's networks")
     elif subject.partitions.may_cross_linux_bridges(network) and joins_by_linux_bridges(
         topology, network, subject.wires

@@ -32,7 +32,10 @@ def _set_gateways(networks: SwitchNetworks, routing: RouterPlan) -> None:
 
 @step(forwarding_plan, _routing)
 def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocation]:
-    """Locate the next hops behind uplinks. A bridge that resolves a next hop has no static entry for it."""
+    """Return the static MAC table entries for the next hops behind uplinks.
+
+    A bridge that resolves a next hop with ARP or neighbour discovery gets no static entry for that next hop.
+    """
     locations = []
     for network, hops in routing.outside_hops.items():
         attached, lans = plan.paths[network].attached, plan.links.lans.get(network, {})

@@ -1,4 +1,4 @@
-"""Decide which bridge probes each next hop, and through which port. This module is pure."""
+"""Decide which bridge probes each next hop, and through which port."""
 
 from __future__ import annotations
 
@@ -45,7 +45,10 @@ class NextHopProbes:
     def add_network(
         self, network: str, outside: Sequence[OutsideHop], learned: Mapping[str, Sequence[NextHop]]
     ) -> None:
-        """Add the next hops in a network. `learned` has the next hops whose MAC each bridge learns."""
+        """Add the probes for the next hops in a network.
+
+        `learned` maps each bridge to the next hops whose MAC addresses the bridge learns.
+        """
         if network not in self._next_hops:
             return
         topology, tag = self._topology, self._plan.tags[network]

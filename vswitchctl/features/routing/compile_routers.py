@@ -1,4 +1,4 @@
-"""Compiles routers: gateways, routes and neighbours by number, for the bridges. Pure."""
+"""Compile routers into the numeric gateways, routes and neighbour entries that the bridges need."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class RouterPlan:
 def switch_routers(
     topology: Topology, tags: Mapping[str, int], links: Wires
 ) -> tuple[tuple[Entries, SwitchRouter], ...]:
-    """Every router, with the bridges that need it."""
+    """Return each compiled router together with the bridges that need the router."""
     routers = all_routers(topology)
     floating = floating_ranges(topology) if routers else {}
     return tuple(
@@ -73,8 +73,11 @@ def switch_routers(
 
 
 def narrowed(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
-    """The router with MTUs for networks that larger packets may enter. mtus: by the tags of these."""
-    if mtus.keys().isdisjoint({one.tag for one in router.networks} | {one.tag for one in router.routes}):
+    """Return a copy of the router that enforces the given MTUs on its networks and routes.
+
+    `mtus` maps a network's tag to its MTU. Only the networks that could receive oversized packets are listed.
+    """
+    if mtus.keys().isdisjoint({item.tag for item in router.networks} | {item.tag for item in router.routes}):
         return router
     networks = tuple(replace(network, mtu=mtus.get(network.tag, 0)) for network in router.networks)
     routes = tuple(replace(route, mtu=mtus.get(route.tag, 0)) for route in router.routes)
@@ -82,9 +85,11 @@ def narrowed(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
 
 
 class OutsideHop(NamedTuple):
-    """A next hop behind an uplink, or behind each one to its LAN. mac: the declared one, else a placeholder.
+    """A next hop on a physical LAN, together with one uplink that leads to the LAN.
 
-    asked: (version, address of the hop, of the gateway that resolves it) where no MAC is declared.
+    `mac` is the declared MAC address, or a placeholder if no route declares the address. With a placeholder,
+    `asked` is (IP version, next hop address, address of the gateway that resolves the next hop). Otherwise,
+    `asked` is None.
     """
 
     mac: int
@@ -94,34 +99,36 @@ class OutsideHop(NamedTuple):
 
 
 def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
-    """Next hops that are no endpoints of the network, once each."""
+    """Yield the next hops in a network that are not endpoints, once for each uplink of the network."""
     seen: set[int] = set()
-    joined = {name: one for name, one in topology.routers.items() if network in networks_of(one)}
+    routers = {name: router for name, router in topology.routers.items() if network in networks_of(router)}
     routes = [
         (name, route)
-        for name, router in joined.items()
+        for name, router in routers.items()
         for route in router.routes
         if connected(topology, router, route) == network
     ]
     if not routes:
         return
-    macs = {via: mac for router in joined.values() for via, mac in declared_macs(router).items()}
-    inside = _declared(topology, network) | (_allowed(topology, network) - {ip_address(via) for via in macs})
+    macs = {via: mac for router in routers.values() for via, mac in declared_macs(router).items()}
+    endpoint_ips = _declared(topology, network) | (
+        _allowed(topology, network) - {ip_address(via) for via in macs}
+    )
     for name, route in routes:
         via = ip_address(route.via)
-        if via in inside:
+        if via in endpoint_ips:
             continue
         mac = mac_number(macs.get(route.via) or topology.next_hop_mac(network, route.via))
         if mac not in seen:
             seen.add(mac)
-            asks = via.version, int(via), int(gateway_of(topology, network, via))
-            asked = None if route.via in macs else asks
+            lookup = via.version, int(via), int(gateway_of(topology, network, via))
+            needed_lookup = None if route.via in macs else lookup
             for uplink in uplinks_of(topology, network):
-                yield OutsideHop(mac, uplink, Owner(topology.name, f"routers/{name}"), asked)
+                yield OutsideHop(mac, uplink, Owner(topology.name, f"routers/{name}"), needed_lookup)
 
 
 def declared_macs(router: Router) -> dict[str, str]:
-    """Next hop -> its MAC, where one of the routes has it."""
+    """Map the IP address of each next hop to its MAC address, if a route declares the MAC address."""
     return {route.via: route.mac for route in router.routes if route.mac is not None}
 
 
@@ -150,9 +157,9 @@ def gateway_of(topology: Topology, network: str, via: AnyAddress) -> AnyAddress:
 
 
 def connected(topology: Topology, router: Router, route: RouterRoute) -> str | None:
-    """The network that the route's next hop is in."""
-    found = (name for name in networks_of(router) if is_routed(topology.networks[name], route.via))
-    return next(found, None)
+    """Return the network that contains the route's next hop, or None."""
+    networks = (name for name in networks_of(router) if is_routed(topology.networks[name], route.via))
+    return next(networks, None)
 
 
 def _router(
@@ -170,10 +177,10 @@ def _router(
     )
     floating = FloatingAddresses(topology, router, tags, ranges)
     neighbours = _neighbours(topology, router, tags, owner)
-    macs = {(one.tag, one.version, one.address): one.mac for one in neighbours}
-    named = {(via.version, int(via)) for via in map(ip_address, declared_macs(router))}
-    single = {one for one in floating.single if one[1:] not in named}
-    macs |= dict.fromkeys(single, 0)
+    macs = {(entry.tag, entry.version, entry.address): entry.mac for entry in neighbours}
+    hops_with_mac = {(via.version, int(via)) for via in map(ip_address, declared_macs(router))}
+    virtual_ips = {key for key in floating.single if key[1:] not in hops_with_mac}
+    macs |= dict.fromkeys(virtual_ips, 0)
     for via in {route.via for route in router.routes if router.outside is not None}:
         if is_routed(topology.networks[router.outside or ""], via):
             hop = tags[router.outside or ""], 4, int(ip_address(via))
@@ -184,9 +191,9 @@ def _router(
         networks,
         (*_routes(topology, router, tags, macs), *_connected_routes(topology, name, router, tags)),
         tuple(
-            one
-            for one in sorted(neighbours, key=lambda one: (one.tag, one.version, one.address))
-            if (one.tag, one.version, one.address) not in single
+            entry
+            for entry in sorted(neighbours, key=lambda entry: (entry.tag, entry.version, entry.address))
+            if (entry.tag, entry.version, entry.address) not in virtual_ips
         ),
         floating.ranges,
         floating.sources,
@@ -209,24 +216,24 @@ def _network(topology: Topology, name: str, tag: int) -> RoutedNetwork:
 
 
 def _neighbours(topology: Topology, router: Router, tags: Mapping[str, int], owner: Owner) -> list[Neighbour]:
-    """Declared addresses of the router's networks, and next hops that the router declares."""
-    found = []
+    """Return a router's static neighbour entries for the endpoints and next hops in its networks."""
+    neighbours = []
     for end, interface in topology.endpoints().items():
         if interface.network in router.networks:
-            mac, mark = mac_number(topology.endpoint_mac(end)), Owner(topology.name, f"interfaces/{end}")
-            found += [
-                _neighbour(tags[interface.network], ip_interface(text).ip, mac, mark)
+            mac, end_owner = mac_number(topology.endpoint_mac(end)), Owner(topology.name, f"interfaces/{end}")
+            neighbours += [
+                _neighbour(tags[interface.network], ip_interface(text).ip, mac, end_owner)
                 for text in interface.ip
                 if is_routed(topology.networks[interface.network], text)
             ]
-    known, macs = {(one.tag, one.address) for one in found}, declared_macs(router)
+    seen_addresses, macs = {(entry.tag, entry.address) for entry in neighbours}, declared_macs(router)
     for route in router.routes:
         network, via = connected(topology, router, route), ip_address(route.via)
-        if network in router.networks and (tags[network], int(via)) not in known:
-            known.add((tags[network], int(via)))
+        if network in router.networks and (tags[network], int(via)) not in seen_addresses:
+            seen_addresses.add((tags[network], int(via)))
             mac = mac_number(macs.get(route.via) or topology.next_hop_mac(network, route.via))
-            found.append(_neighbour(tags[network], via, mac, owner))
-    return found
+            neighbours.append(_neighbour(tags[network], via, mac, owner))
+    return neighbours
 
 
 def _neighbour(tag: int, address: AnyAddress, mac: int, owner: Owner) -> Neighbour:
@@ -236,7 +243,7 @@ def _neighbour(tag: int, address: AnyAddress, mac: int, owner: Owner) -> Neighbo
 def _connected_routes(
     topology: Topology, name: str, router: Router, tags: Mapping[str, int]
 ) -> Iterator[SwitchRoute]:
-    """Return the routes of a NAT router into the subnets of its outer network."""
+    """Yield the routes of a NAT router to the subnets of its outside network."""
     if router.outside is None:
         return
     tag, gateway = tags[router.outside], mac_number(topology.gateway_mac(router.outside))
@@ -249,7 +256,11 @@ def _connected_routes(
 def _routes(
     topology: Topology, router: Router, tags: Mapping[str, int], macs: Mapping[tuple[int, int, int], int]
 ) -> Iterator[SwitchRoute]:
-    """The router's routes. macs: of next hops; 0 for floating addresses."""
+    """Yield the compiled static routes of a router.
+
+    `macs` maps (network tag, IP version, address) to the MAC address of a next hop, or to 0 if the next hop
+    is a virtual IP.
+    """
     for number, route in enumerate(router.routes, 1):
         network = connected(topology, router, route)
         via, to = ip_address(route.via), ip_network(route.to)

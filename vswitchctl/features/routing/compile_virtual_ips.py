@@ -1,4 +1,4 @@
-"""Floating addresses (failover, VRRP) of a router's networks, and the MACs that may announce them. Pure."""
+"""Compile the virtual IPs (VRRP) of a router's networks, and the MACs that may announce them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from vswitchctl.topology.queries.virtual_ips import inside_subnets
 
 
 class FloatingAddresses:
-    """The floating addresses of one router. found: `floating_ranges` of the topology."""
+    """The virtual IPs of one router. `found` maps each network to its ranges of virtual IPs."""
 
     def __init__(
         self,
@@ -29,23 +29,25 @@ class FloatingAddresses:
         sources = dict[tuple[int, int, Prefix, int], FloatingSource]()
         for network in router.networks:
             if network in found:
-                for one in _ranges(topology, network, tags[network], found[network]):
-                    ranges.setdefault((one.tag, one.version, one.prefix), one)
+                for ip_range in _ranges(topology, network, tags[network], found[network]):
+                    ranges.setdefault((ip_range.tag, ip_range.version, ip_range.prefix), ip_range)
                 for source in _sources(topology, network, tags[network]):
                     sources.setdefault((source.tag, source.version, source.prefix, source.mac), source)
         self.ranges = tuple(ranges[key] for key in sorted(ranges))
         self.sources = tuple(sources[key] for key in sorted(sources))
-        single = [one for one in self.ranges if one.prefix[1] == BITS[one.version]]
-        self.single = frozenset((one.tag, one.version, one.prefix[0]) for one in single)
-        """(tag, IP version, address) of those that the file names one by one."""
+        single = [ip_range for ip_range in self.ranges if ip_range.prefix[1] == BITS[ip_range.version]]
+        self.single = frozenset((ip_range.tag, ip_range.version, ip_range.prefix[0]) for ip_range in single)
+        """The (network tag, IP version, address) of each virtual IP that is a single address."""
 
 
 def _members(topology: Topology, network: str) -> list[tuple[str, Interface]]:
-    return [(end, one) for end, one in topology.endpoints().items() if one.network == network]
+    return [
+        (end, interface) for end, interface in topology.endpoints().items() if interface.network == network
+    ]
 
 
 def _shared(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
-    """(end, address) where one end declares the address and another one is allowed it."""
+    """Yield (interface, address) for each declared IP address that another interface may also use."""
     # Group the endpoints by address range, because all NICs of a port group have the same ranges.
     users = defaultdict[Range, set[str]](set)
     for end, interface in members:
@@ -54,8 +56,8 @@ def _shared(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
                 users[address_range(pair.ip)].add(end)
     for end, interface in members:
         for text in interface.ip:
-            own = host_range(text)
-            if any(addresses.covers(own) and ends != {end} for addresses, ends in users.items()):
+            own_address = host_range(text)
+            if any(addresses.covers(own_address) and ends != {end} for addresses, ends in users.items()):
                 yield end, text.partition("/")[0]
 
 
@@ -67,31 +69,36 @@ def _ranges(
         address, owner = ip_address(text), Owner(topology.name, f"interfaces/{end}")
         gateway = next((gateway for subnet, gateway in subnets.items() if address in subnet), None)
         if gateway is not None:
-            mac, whole = mac_number(topology.endpoint_mac(end)), (int(address), address.max_prefixlen)
-            yield FloatingRange(tag, address.version, whole, int(gateway), mac, owner)
+            mac, host_prefix = mac_number(topology.endpoint_mac(end)), (int(address), address.max_prefixlen)
+            yield FloatingRange(tag, address.version, host_prefix, int(gateway), mac, owner)
     owner = Owner(topology.name, f"networks/{network}")
     declared = {ip_interface(text).ip for _, interface in members for text in interface.ip}
-    for found in ranges:
-        if found.prefixlen == found.max_prefixlen and found.network_address in declared:
-            continue  # shared, and above, or allowed to its owner alone
-        gateway = next(gateway for subnet, gateway in subnets.items() if subnet.overlaps(found))
-        prefix = int(found.network_address), found.prefixlen
-        yield FloatingRange(tag, found.version, prefix, int(gateway), None, owner)
+    for ip_range in ranges:
+        if ip_range.prefixlen == ip_range.max_prefixlen and ip_range.network_address in declared:
+            # Skip an interface's own address. The previous loop has already yielded the address if another
+            # interface may use it too.
+            continue
+        gateway = next(gateway for subnet, gateway in subnets.items() if subnet.overlaps(ip_range))
+        prefix = int(ip_range.network_address), ip_range.prefixlen
+        yield FloatingRange(tag, ip_range.version, prefix, int(gateway), None, owner)
 
 
 def _sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSource]:
-    """Pairs that port security allows an interface to send: of its own addresses only shared ones."""
+    """Yield the pairs of a MAC address and a virtual IP range that each interface may send from.
+
+    An interface's own IP address is included only if another interface may also use that address.
+    """
     subnets, members = routed_subnets(topology.networks[network]), _members(topology, network)
     gateway = mac_number(topology.gateway_mac(network))
-    own: dict[str, list[str]] = {end: [] for end, _ in members}
+    shared_ips: dict[str, list[str]] = {end: [] for end, _ in members}
     for end, text in _shared(members):
-        own[end].append(text)
+        shared_ips[end].append(text)
     for end, interface in members:
         mac, owner = topology.endpoint_mac(end), Owner(topology.name, f"interfaces/{end}")
-        pairs = [(mac, text) for text in own[end]]
+        pairs = [(mac, text) for text in shared_ips[end]]
         for pair in interface.allowed:
-            pairs += [(pair.mac or mac, text) for text in ([pair.ip] if pair.ip else own[end])]
+            pairs += [(pair.mac or mac, text) for text in ([pair.ip] if pair.ip else shared_ips[end])]
         for sender, text in pairs:
-            for found in inside_subnets(ip_network(text), subnets):
-                prefix = int(found.network_address), found.prefixlen
-                yield FloatingSource(tag, found.version, prefix, mac_number(sender), gateway, owner)
+            for ip_range in inside_subnets(ip_network(text), subnets):
+                prefix = int(ip_range.network_address), ip_range.prefixlen
+                yield FloatingSource(tag, ip_range.version, prefix, mac_number(sender), gateway, owner)

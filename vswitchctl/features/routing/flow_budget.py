@@ -1,4 +1,4 @@
-"""Count and limit the copies of static routes."""
+"""Count and limit the static routes that are copied to several bridges of a host."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.routing import networks_of
 
 MAX_ROUTE_COPIES = 30_000
-"""Maximum number of copies of static routes on one host. A router's first bridge does not count."""
+"""The maximum number of static route copies on one host.
+
+Each bridge of a router needs the router's routes. The routes on the first bridge do not count as copies.
+"""
 
 
 def _measure_route_copies(topology: Topology) -> Usage:
-    """Count the copies of static routes on the host that has the most."""
+    """Count the copies of static routes on each host, and return the highest count."""
     routers = {name: router for name, router in topology.routers.items() if router.routes}
     if not routers:
         return Usage()

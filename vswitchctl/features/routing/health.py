@@ -26,13 +26,15 @@ def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[He
 
     def openflow_of(bridge: str) -> OpenFlowDriver:
         openflow = loop.at(bridge).openflow
-        if not openflow.connected(bridge):  # The driver would wait for a session for several seconds.
+        # Fail at once, because the driver would wait several seconds for an OpenFlow session.
+        if not openflow.connected(bridge):
             raise Unreachable(f"bridge {bridge} has no OpenFlow session")
         return openflow
 
     probes = snapshot.last_pass.desired.next_hop_probes
     replied, errors = probe_next_hops([probe for probe in probes if _can_send(probe)], openflow_of)
-    # An apply or a migration may have moved a next hop meanwhile. Its silence at the old port means nothing.
+    # A topology change or a migration may have moved a next hop during the probes. A missing reply on the old
+    # port is then not a fault.
     current = set(loop.snapshot().last_pass.desired.next_hop_probes)
     valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
     return judge_next_hops(snapshot, valid, replied, errors)
@@ -48,7 +50,7 @@ def judge_next_hops(
     replied: Collection[Address],
     errors: Mapping[str, Unreachable],
 ) -> Iterator[HealthView]:
-    """Return a view for each next hop of each router. `errors` has the bridges that could not be read."""
+    """Yield the health of each next hop. `errors` contains the bridges that could not be read."""
     probes_by_hop: dict[tuple[Owner, Address], list[NextHopProbe]] = defaultdict(list)
     for probe in all_probes:
         if probe.owner.topology in snapshot.intent:

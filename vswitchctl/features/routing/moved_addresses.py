@@ -1,4 +1,4 @@
-"""Addresses that an edited topology moves to another machine, and the ports to announce them to. Pure."""
+"""Find the IP addresses that a topology change moves, and the ports on which to announce them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 class Address(NamedTuple):
-    """An IP address in a network. version: 4 or 6. number: the address as an integer."""
+    """An IP address in a network. `version` is 4 or 6, and `number` is the address as an integer."""
 
     network: str
     version: int
@@ -28,9 +28,11 @@ class Address(NamedTuple):
 
 
 class Holder(NamedTuple):
-    """The interface or gateway with an address. end: 'web1:eth0', '' for a gateway, which is on every bridge.
+    """The interface or gateway that owns an IP address.
 
-    switch: the bridge that it is linked to. router: it forwards packets. outer: see `outer_uses`.
+    `end` names the interface, such as 'web1:eth0', and `switch` is its bridge. Both fields are empty for a
+    gateway, because a gateway exists on every bridge. `router` is true if the owner forwards packets. `outer`
+    is true for a gateway or NAT address in the outside network of a NAT router.
     """
 
     mac: int
@@ -41,7 +43,7 @@ class Holder(NamedTuple):
 
 
 def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
-    """Yield the gateways and the NAT addresses of all outer networks, each with a text that names its use."""
+    """Yield the gateway and NAT addresses of all outside networks, each with a label for its purpose."""
     for network, names in sharing_routers(topology).items():
         for gateway in routed_subnets(topology.networks[network]).values():
             yield Address(network, gateway.version, int(gateway)), "gateway"
@@ -54,30 +56,33 @@ def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
 
 
 def holders(topology: Topology) -> dict[Address, Holder]:
-    """The holder of every address that only one interface or gateway may use."""
+    """Return the owner of each IP address that only one interface or gateway may use."""
     attached = wires(topology).attached
-    found: dict[Address, Holder] = {}
+    owners: dict[Address, Holder] = {}
     for end, addresses in own_addresses(topology).items():
         interface = topology.interface(end)
         switch = None if interface is None else attached.get(interface.network, {}).get(end)
         if interface is None or switch is None:
             continue
         holder = Holder(mac_number(topology.endpoint_mac(end)), switch, end, interface.router)
-        found |= {Address(interface.network, *address): holder for address in addresses}
+        owners |= {Address(interface.network, *address): holder for address in addresses}
     for router in topology.routers.values():
         for network in router.networks:
             gateway = Holder(mac_number(topology.gateway_mac(network)), "", "", router=True)
             for ip in routed_subnets(topology.networks[network]).values():
-                found[Address(network, ip.version, int(ip))] = gateway
+                owners[Address(network, ip.version, int(ip))] = gateway
     for address, _ in outer_uses(topology):
-        found[address] = Holder(
+        owners[address] = Holder(
             mac_number(topology.gateway_mac(address.network)), "", "", router=True, outer=True
         )
-    return found
+    return owners
 
 
 def moved(before: Mapping[Address, Holder], now: Mapping[Address, Holder]) -> Iterator[Address]:
-    """Addresses with a new MAC or port, so that neighbours or external switches have stale entries."""
+    """Yield the IP addresses whose MAC address or bridge has changed.
+
+    Neighbours or external switches have stale entries for these addresses.
+    """
     for address, holder in now.items():
         former = before.get(address)
         if former is not None and (former.mac, former.switch) != (holder.mac, holder.switch):
@@ -85,13 +90,17 @@ def moved(before: Mapping[Address, Holder], now: Mapping[Address, Holder]) -> It
 
 
 class Audience:
-    """The ports of this host's bridges to which an address of a network is announced.
+    """Selects the ports of this host's bridges on which an IP address is announced.
 
-    Links between bridges are left out: the daemon at the other end announces it there.
+    Links between Open vSwitch bridges are skipped, because each daemon announces the address on its own
+    bridges.
     """
 
     def __init__(self, stored: Stored, ports: Mapping[tuple[str, str], int]) -> None:
-        """ports: (bridge, end or switch behind it) -> OpenFlow port, for the bridges of this host."""
+        """Prepare the port selection for a topology.
+
+        `ports` maps (local bridge, connected endpoint or switch) to an OpenFlow port number.
+        """
         self._topology = stored.topology
         self._wires = wires(stored.topology, stored.failed)
         self._ports = ports
@@ -99,27 +108,33 @@ class Audience:
         self._networks: dict[str, Forwarding] = {}
 
     def of(self, network: str, holder: Holder) -> Iterator[tuple[str, list[int]]]:
-        """Bridges and ports, without the port towards the address, and bridges that cannot reach it."""
+        """Yield each local bridge with the ports on which to announce an address of `holder`.
+
+        The port that leads to `holder` is skipped, and so is each bridge that cannot reach `holder`.
+        """
         paths = self._networks.get(network)
         if paths is None:
             paths = self._networks[network] = forwarding(self._topology, network, self._wires)
         for bridge in sorted(paths.switches & self._bridges):
-            way = holder.end if holder.switch == bridge else paths.next_hop.get((bridge, holder.switch))
-            if holder.switch and way is None:
+            towards_holder = (
+                holder.end if holder.switch == bridge else paths.next_hop.get((bridge, holder.switch))
+            )
+            if holder.switch and towards_holder is None:
                 continue
-            behind = [end for end, switch in paths.attached.items() if switch == bridge]
+            receivers = [end for end, switch in paths.attached.items() if switch == bridge]
             if holder.outer:
-                # Only a bridge on the LAN can pass packets for the gateway's MAC to the host that translates.
+                # Announce a NAT address only on bridges with an uplink to the LAN. Other bridges cannot
+                # forward frames for the gateway's MAC address to the host that performs NAT.
                 lans = self._wires.lans.get(network)
-                if lans and lans.keys().isdisjoint(behind):
+                if lans and lans.keys().isdisjoint(receivers):
                     continue
-                behind += [HOST_END.format(end) for end in behind]
-            behind += [
-                near.switch
-                for near in paths.around(bridge)
-                if near.flood and isinstance(self._topology.nodes[near.switch], LinuxBridge)
+                receivers += [HOST_END.format(end) for end in receivers]
+            receivers += [
+                neighbour.switch
+                for neighbour in paths.around(bridge)
+                if neighbour.flood and isinstance(self._topology.nodes[neighbour.switch], LinuxBridge)
             ]
-            found = (self._ports.get((bridge, end)) for end in behind if end != way)
-            ports = sorted(port for port in found if port is not None)
+            numbers = (self._ports.get((bridge, end)) for end in receivers if end != towards_holder)
+            ports = sorted(port for port in numbers if port is not None)
             if ports:
                 yield bridge, ports

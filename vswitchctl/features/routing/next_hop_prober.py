@@ -20,8 +20,11 @@ PROBE_INTERVAL: Final = PROBE_TIMEOUT / 4
 POLL_INTERVAL: Final = scaled(0.05)
 
 COUNTER_DELAY: Final = scaled(0.6)
-"""Open vSwitch adds the packets of cached datapath flows to the OpenFlow counters at least every 500 ms
-(`max-revalidator` in ovs-vswitchd.conf.db(5)). The observer waits this much longer for the last reply."""
+"""The extra seconds to wait until the last probe reply appears in the flow counters.
+
+Open vSwitch adds the packets of cached datapath flows to the OpenFlow counters at least every 500 ms
+(`max-revalidator` in ovs-vswitchd.conf.db(5)).
+"""
 
 Address = tuple[str, str, int, int]
 """Identifies a next hop by its topology, its network, its IP version and its address."""
@@ -40,7 +43,7 @@ class _BridgeProbes:
         self._packets_before, _ = self._read()
 
     def _read(self) -> tuple[Mapping[FlowKey, int], Collection[int]]:
-        """Return the packet counters of the flows that matter, and the cookies of those flows."""
+        """Return the packet counters and the cookies of the flows that record the replies to probes."""
         cookies = {cookie(flow.value) for flows in self.waiting.values() for flow in flows}
         cookies |= {learned_cookie(probe.learned) for probe in self.waiting if probe.learned is not None}
         flows = list(self._openflow.dump_of(self._bridge, cookies)) if cookies else []
@@ -50,7 +53,7 @@ class _BridgeProbes:
         self._openflow.send_frames(self._bridge, dict.fromkeys(map(request, self.waiting)))
 
     def replied(self) -> set[Address]:
-        """Return the next hops that have replied since the first read, and whose MAC the bridge knows."""
+        """Return the next hops that have replied since probing began, and whose MAC the bridge knows."""
         packets, cookies = self._read()
         # A reconcile pass may replace a flow and reset its counter. A counter that has decreased but is not 0
         # therefore also shows a new packet.
@@ -71,7 +74,7 @@ class _BridgeProbes:
 def probe_next_hops(
     probes: Collection[NextHopProbe], openflow_of: Callable[[str], OpenFlowDriver]
 ) -> tuple[set[Address], dict[str, Unreachable]]:
-    """Probe all next hops at once. Return those that replied, and the bridges that could not be read."""
+    """Probe all next hops at once. Return the next hops that replied, and an error per unreachable bridge."""
     probes_by_bridge: dict[str, list[NextHopProbe]] = defaultdict(list)
     for probe in probes:
         probes_by_bridge[probe.bridge].append(probe)

@@ -41,9 +41,9 @@ def _router_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 
 
 def _router_stage(context: Context, steps: list[int]) -> Stage | None:
-    """Return the stage for the steps of one routing decision. The first step is the lookup of the route."""
+    """Summarize the trace steps of one routing decision. The first step is the route lookup."""
     walk, first = context.walk, steps[0]
-    # If the packet is addressed to an outside address of the router, the NAT stage describes it instead.
+    # The NAT stage of the trace describes packets that are sent to an outside address of the router.
     if leads_to(walk.steps[first], NAT_IN):
         return None
     name = context.names(first).routers.get(walk.register(ROUTER, first), "")
@@ -71,7 +71,7 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
 
 
 def _refusal(context: Context, number: int, router: str) -> str:
-    """Explain why a step of a router drops the packet."""
+    """Explain why a router drops the packet at the trace step `number`."""
     step, address = context.walk.steps[number], _destination_at(context, number)
     if step.table in (NEIGHBOUR.id, FLOATING.id):
         return (
@@ -97,7 +97,7 @@ def _refusal(context: Context, number: int, router: str) -> str:
 
 
 def _destination_at(context: Context, number: int) -> str:
-    """Return the packet's destination address at a step, which NAT may have changed."""
+    """Return the packet's destination address at a trace step, after any earlier NAT."""
     fields, steps = context.packet.fields, context.walk.way_to(number)
     changed = [nat.after[0] for nat in context.walk.translations if nat.side == "dst" and nat.step in steps]
     return changed[-1] if changed else fields.get("nw_dst") or fields.get("ipv6_dst", "")
@@ -133,7 +133,10 @@ def _explain_unresolved(drop: Drop) -> Decision:
 
 
 def _explain_too_large(drop: Drop) -> Decision:
-    """Name the network or the route whose MTU the packet exceeds. The previous step measured the packet."""
+    """Explain which network or route has an MTU that is too small for the packet.
+
+    The MTU is read from the `check_pkt_larger` action of the preceding trace step.
+    """
     origins, walk, last, source = drop.origins, drop.walk, drop.last, drop.source
     route = walk.steps[walk.before[last]]
     longest = _MEASURE.search(" ".join(route.actions))

@@ -16,7 +16,7 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 def router_views(stored: Stored, worst: StatusOf) -> Iterator[RouterView]:
-    """Every router, in the order of the file."""
+    """Yield a view of each router, in the order of the topology file."""
     topology = stored.topology
     for name, router in topology.routers.items():
         status, reason = worst((Owner(topology.name, f"routers/{name}"),))
