@@ -1,4 +1,4 @@
-"""Tunnels from this host to others, and the underlay that carries them. Pure."""
+"""Compile the tunnels from this host to other hosts, and their requirements on the underlay."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ from vswitchctl.topology.graph.paths import pair
 
 
 class Tunnel(NamedTuple):
-    """A port of `bridge` that leads to the bridge `towards` of another host. owner: its link."""
+    """A tunnel port on `bridge` that leads to the bridge `towards` on another host.
+
+    `owner` is the link in the topology that declares the tunnel.
+    """
 
     bridge: str
     towards: str
@@ -32,59 +35,66 @@ class Tunnel(NamedTuple):
 
 
 def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
-    """Every tunnel that ends on this host or remote switch. here: its part of the topology."""
-    places, others = placement(topology), _far_ends(topology)
+    """Yield each tunnel that ends on `host`, which is this host or a remote switch.
+
+    `here` is the part of the topology that runs on `host`.
+    """
+    places, peer_ends = placement(topology), _far_ends(topology)
     addresses = tunnel_addresses(topology)
     for end in tunnel_ends(topology):
         if end.bridge not in here.nodes:
             continue
-        for far in others[end.mesh or end.link]:
-            if places.get(far.bridge, host) == host:
+        for remote_end in peer_ends[end.mesh or end.link]:
+            if places.get(remote_end.bridge, host) == host:
                 continue
-            spec = TunnelSpec(addresses.get(host, ""), addresses.get(places[far.bridge], ""), end.port)
+            spec = TunnelSpec(addresses.get(host, ""), addresses.get(places[remote_end.bridge], ""), end.port)
             owner = Owner(topology.name, f"links/{link_name(topology.links[end.link])}")
-            yield Tunnel(end.bridge, far.bridge, end.kind, spec, owner)
+            yield Tunnel(end.bridge, remote_end.bridge, end.kind, spec, owner)
 
 
 def _far_ends(topology: Topology) -> defaultdict[str | int, list[TunnelEnd]]:
-    """Overlay, or number of a link -> the ends that it joins."""
-    found: defaultdict[str | int, list[TunnelEnd]] = defaultdict(list)
+    """Group the tunnel endpoints by their overlay, or by the index of their point-to-point link."""
+    groups: defaultdict[str | int, list[TunnelEnd]] = defaultdict(list)
     for end in tunnel_ends(topology):
-        found[end.mesh or end.link].append(end)
-    return found
+        groups[end.mesh or end.link].append(end)
+    return groups
 
 
 def tunnel_ends_of(
     topology: Topology, name: str, tunnels: Collection[Tunnel], in_userspace: Collection[str]
 ) -> TunnelEnds | None:
-    """What these tunnels need of their host, None where nothing. in_userspace: bridges with that datapath.
+    """Return the underlay configuration that a host's tunnels need, or None if they need nothing.
 
-    The kernel's datapath terminates tunnels wherever the kernel has their address: so where the file names no
-    device, that is used as found.
+    `in_userspace` contains the bridges on the userspace datapath. The kernel datapath terminates tunnels on
+    any device that has the tunnel address. Kernel tunnels therefore use the host's existing configuration if
+    the topology names no underlay device.
     """
     host = topology.hosts[name]
-    own = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]
-    kernels = {tunnel.spec.remote for tunnel in tunnels if tunnel.bridge not in in_userspace}
-    if not own and not (kernels and host.underlay):
+    userspace = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]
+    kernel_remotes = {tunnel.spec.remote for tunnel in tunnels if tunnel.bridge not in in_userspace}
+    if not userspace and not (kernel_remotes and host.underlay):
         return None
     return TunnelEnds(
         Owner(topology.name, f"hosts/{name}"),
         host.underlay or "",
         host.address or "",
         host.mtu,
-        routes=tuple(_way(host, remote) for remote in sorted({tunnel.spec.remote for tunnel in own})),
-        udp_ports=tuple(sorted({tunnel.spec.port for tunnel in own})),
-        kernel_routes=tuple(way for remote in sorted(kernels) if (way := _way(host, remote)).via),
+        routes=tuple(_way(host, remote) for remote in sorted({tunnel.spec.remote for tunnel in userspace})),
+        udp_ports=tuple(sorted({tunnel.spec.port for tunnel in userspace})),
+        kernel_routes=tuple(route for remote in sorted(kernel_remotes) if (route := _way(host, remote)).via),
     )
 
 
 def _way(host: Host, remote: str) -> RouteSpec:
-    """By the most specific route declared; none is needed within the subnet."""
+    """Return a host route to a remote tunnel endpoint, based on the most specific declared route.
+
+    An endpoint in the host's own subnet needs no next hop.
+    """
     target = ip_address(remote)
-    ways = [(ip_interface(host.address or remote).network, "")]
-    ways += [(ip_network(route.to), route.via) for route in host.routes]
-    fitting = [(subnet.prefixlen, via) for subnet, via in ways if target in subnet]
-    return RouteSpec(str(ip_network(target)), max(fitting, default=(0, ""))[1])
+    routes = [(ip_interface(host.address or remote).network, "")]
+    routes += [(ip_network(route.to), route.via) for route in host.routes]
+    matches = [(subnet.prefixlen, via) for subnet, via in routes if target in subnet]
+    return RouteSpec(str(ip_network(target)), max(matches, default=(0, ""))[1])
 
 
 @step(LAYOUT, local_layout, HOST)

@@ -1,6 +1,7 @@
-"""The underlay: tunnel endpoint (VTEP) addresses on devices towards other hosts, and their bridges. Pure.
+"""Compile the underlay: the tunnel endpoint (VTEP) addresses of this host and the underlay bridges.
 
-All topologies of a host share them. Only a userspace datapath needs the bridge; a device is a port of one.
+All topologies on a host share the underlay, because a device can be a port of only one bridge. Only the
+userspace datapath needs an underlay bridge.
 """
 
 from __future__ import annotations
@@ -31,12 +32,12 @@ from vswitchctl.pipeline.app import App
 
 
 def needs_bridge(ends: TunnelEnds) -> bool:
-    """Whether any tunnels are of the userspace datapath."""
+    """Return whether any tunnel uses the userspace datapath, and therefore needs an underlay bridge."""
     return bool(ends.udp_ports)
 
 
 class _UnderlayFacts(NamedTuple):
-    """The tunnel ends that can use their underlay device, and the state of those devices."""
+    """The tunnel endpoints that can use their underlay device, and the state of the underlay devices."""
 
     ends: Sequence[TunnelEnds]
     ofports: Mapping[str, int | None]
@@ -60,7 +61,10 @@ def _underlay_facts(
 
 @step(_underlay_facts, APPS)
 def underlay_state(facts: _UnderlayFacts, apps: Sequence[App]) -> DesiredState:
-    """Return the underlay of this host. The first topology in alphabetical order owns a shared resource."""
+    """Return the desired state of this host's underlay.
+
+    If topologies share a resource, the first topology in alphabetical order owns the resource.
+    """
     desired = DesiredState(pending=facts.pending)
     by_device = attrgetter("device")
     for device, sharing in groupby(sorted(facts.ends, key=by_device), key=by_device):
@@ -77,57 +81,62 @@ def _add_flows(
 ) -> None:
     spec = desired.netlink.underlays[bridge]
     versions = tuple(sorted({ip_interface(address).version for address in spec.addresses}))
-    udp_ports = tuple(sorted({port for one in ends for port in one.udp_ports}))
+    udp_ports = tuple(sorted({port for end in ends for port in end.udp_ports}))
     switch = Switch(bridge, spec.owner, (), (), (), underlay=Underlay(number, versions, udp_ports))
     desired.flows[bridge] = FlowCompiler(apps).compile(switch)
 
 
 def _add(desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], found: Device | None) -> None:
-    """Add the devices. Other hosts ask the kernel for the address's MAC, so the bridge has the device's MAC.
+    """Add the bridge, addresses and routes of an underlay device to the desired state.
 
-    Where no tunnel needs a bridge, and the device had its addresses, there is nothing to do.
+    The bridge gets the device's MAC address, because the kernel replies with that address when other hosts
+    resolve the tunnel address. Nothing is added if no tunnel needs a bridge and the device already had its IP
+    addresses.
     """
     bridge, owner = underlay_bridge(device), sharing[0].owner
-    ended_by_switch = [one for one in sharing if needs_bridge(one)]
-    if ended_by_switch:
+    userspace_ends = [end for end in sharing if needs_bridge(end)]
+    if userspace_ends:
         mac = "" if found is None else found.mac
         desired.ovs.bridges[bridge] = OvsBridgeSpec(owner, "netdev", hwaddr=mac)
         desired.ovs.ports[PortKey(bridge, device)] = OvsPortSpec(owner)
-    on_bridge = frozenset(one.address for one in ended_by_switch)
-    given = frozenset(one.address for one in sharing if found is None or not _had(found, one.address))
-    if on_bridge or given:
+    on_bridge = frozenset(end.address for end in userspace_ends)
+    assigned = frozenset(end.address for end in sharing if found is None or not _had(found, end.address))
+    if on_bridge or assigned:
         desired.netlink.underlays[bridge] = UnderlaySpec(
             owner,
             device,
             on_bridge,
-            on_bridge | given,
-            _ways(one.routes for one in sharing),
-            kernel_routes=_ways(one.kernel_routes for one in sharing if one.address in given),
+            on_bridge | assigned,
+            _ways(end.routes for end in sharing),
+            kernel_routes=_ways(end.kernel_routes for end in sharing if end.address in assigned),
         )
 
 
 def _ways(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]:
-    """One route to each remote endpoint: that of the first topology."""
-    return frozenset({route.to: route for each in reversed(list(routes)) for route in each}.values())
+    """Return one route to each remote tunnel endpoint. If topologies disagree, the first topology wins."""
+    return frozenset({route.to: route for group in reversed(list(routes)) for route in group}.values())
 
 
 def _had(device: Device, address: str) -> bool:
-    """Whether a device has an address that is not from us."""
+    """Return whether a device has the IP address from a source other than vswitchctl."""
     return _has(device._replace(addresses=device.addresses - device.given), address)
 
 
 def _place(one: TunnelEnds, devices: Mapping[str, Device]) -> str:
-    """The kernel's device with the address, if possible the one that the file names; '' for none."""
-    there = [name for name, device in devices.items() if not device.tap and _has(device, one.address)]
-    return one.device if one.device in there else next(iter(there), "")
+    """Return the name of the device that has the tunnel address, or '' if no device has the address.
+
+    The underlay device that the topology declares is preferred.
+    """
+    names = [name for name, device in devices.items() if not device.tap and _has(device, one.address)]
+    return one.device if one.device in names else next(iter(names), "")
 
 
 def _has(device: Device, address: str) -> bool:
-    return any(one.partition("/")[0] == address.partition("/")[0] for one in device.addresses)
+    return any(assigned.partition("/")[0] == address.partition("/")[0] for assigned in device.addresses)
 
 
 def _lacking(one: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
-    """Why the tunnels of a topology do not work yet, '' where nothing is missing."""
+    """Return the reason why a topology's tunnels cannot work yet, or '' if nothing is missing."""
     place, device = _place(one, devices), devices.get(one.device)
     is_elsewhere = place not in ("", one.device)
     if is_elsewhere and needs_bridge(one):

@@ -1,4 +1,7 @@
-"""Diagnose the tunnels of a host. The health monitor and doctor without a daemon share these functions."""
+"""Diagnose the faults of a host's tunnels.
+
+The health monitor uses these functions, and so does `vswitchctl doctor` if the daemon is not running.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ class Diagnosis(NamedTuple):
 
 
 def device_with(address: str | None, devices: Mapping[str, Device]) -> str:
-    """Return the device that has an address, or ''. An underlay bridge has only a copy of the address."""
+    """Return the name of the device that has an IP address, or '' if no device has the address.
+
+    Underlay bridges are skipped, because they only hold a copy of their device's address.
+    """
     if not address:
         return ""
     wanted = ip_interface(address).ip
@@ -75,7 +81,10 @@ def diagnose_own_end(
 
 
 def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosis | None:
-    """Return the fault of a host with the userspace datapath whose address is not on its underlay device."""
+    """Report a fault if a host's tunnel address is not on its declared underlay device.
+
+    This check applies only to hosts that use the userspace datapath.
+    """
     if device == host.underlay:
         return None
     return Diagnosis(

@@ -1,4 +1,4 @@
-"""Check the underlay to other hosts: whether tunnels work, and the path MTU is what the file says."""
+"""Check that the tunnels to other hosts work, and that the path MTU matches the topology."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ MTU_CHECK: Final = "MTU between hosts"
 
 
 def sizes(intent: Intent, host: str) -> Mapping[str, int]:
-    """Address of each host that tunnels lead to from here -> octets of the largest packets that go there."""
+    """Map the address of each tunnel peer to the largest packet size, in bytes, that must reach the peer."""
     mtus: dict[str, int] = {}
     for stored in intent.values():
         for _, address, mtu in _ways(stored.topology, host):
@@ -33,17 +33,17 @@ def sizes(intent: Intent, host: str) -> Mapping[str, int]:
 
 
 def _ways(topology: Topology, host: str) -> Iterator[tuple[str, str, int]]:
-    """(host, its address, path MTU by the file)."""
+    """Yield (name, tunnel address, declared path MTU) for each tunnel peer of a host."""
     hosts, addresses = placement(topology), tunnel_addresses(topology)
     ends = {hosts.get(end.bridge, "") for end in tunnel_ends(topology)} & topology.hosts.keys()
     if host in ends:
-        for other in sorted(ends - {host}):
-            if other in addresses:
-                yield other, addresses[other], min(topology.hosts[end_host].mtu for end_host in (host, other))
+        for peer in sorted(ends - {host}):
+            if peer in addresses:
+                yield peer, addresses[peer], min(topology.hosts[end_host].mtu for end_host in (host, peer))
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Return the results for a host whose daemon is not running.
+    """Yield the `doctor` results for the tunnels of a host whose daemon is not running.
 
     A running daemon gets these results from its health monitor.
     """
@@ -71,8 +71,8 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 )
                 yield _error(stored, peer, MTU_CHECK, fault).model_copy(update={"level": "warning"})
     if full_sized:
-        found = f"full-sized packets reach {counted(full_sized, 'other host')}"
-        yield FindingView(area="paths", check=MTU_CHECK, level="ok", found=found)
+        summary = f"full-sized packets reach {counted(full_sized, 'other host')}"
+        yield FindingView(area="paths", check=MTU_CHECK, level="ok", found=summary)
 
 
 def _dead_tunnel(stored: Stored, facts: HostFacts, peer: str, address: str) -> Diagnosis | None:

@@ -1,8 +1,9 @@
-"""Protection against forged tunnel packets on the userspace datapath. Pure.
+"""Protect the userspace datapath against forged tunnel packets.
 
-Open vSwitch decapsulates a frame wherever it is output to a device with an IP address, also a link-local one
-on a TAP, on any bridge of the datapath (terminate_native_tunnel, ofproto/ofproto-dpif-xlate.c). It only
-needs the MAC, address and UDP port of the host's tunnels. So a guest could send into any network.
+Open vSwitch tries to decapsulate each frame that it outputs to a device with an IP address
+(terminate_native_tunnel in ofproto/ofproto-dpif-xlate.c). This applies to every bridge of the datapath, and
+even to a TAP device with only a link-local address. The frame only needs the MAC address, IP address and UDP
+port of the host's tunnels. Without protection, a VM could therefore inject packets into any network.
 """
 
 from __future__ import annotations
@@ -17,23 +18,29 @@ from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
 
 
 class HostTunnels(NamedTuple):
-    """What a host decapsulates. inlets: devices by which real tunnel packets may reach its underlay."""
+    """The packets that a host decapsulates as tunnel traffic.
+
+    `inlets` are the devices through which genuine tunnel packets may reach the host's underlay.
+    """
 
     packets: tuple[TunnelPacket, ...] = ()
     inlets: frozenset[str] = frozenset()
 
 
 def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> HostTunnels:
-    """ends: of all topologies, since they share the datapath."""
-    there = (one for one in ends if one.udp_ports and one.device in devices)
-    found = [(one, mac) for one in there if (mac := devices[one.device].mac)]
-    macs = {mac for _, mac in found}
+    """Describe the packets that this host's userspace datapath decapsulates.
+
+    `ends` must contain the tunnel endpoints of all topologies, because the topologies share the datapath.
+    """
+    userspace_ends = (end for end in ends if end.udp_ports and end.device in devices)
+    ends_with_mac = [(end, mac) for end in userspace_ends if (mac := devices[end.device].mac)]
+    macs = {mac for _, mac in ends_with_mac}
     packets = {
-        TunnelPacket(mac_number(mac), ip_interface(one.address).version, port)
-        for one, mac in found
-        for port in one.udp_ports
+        TunnelPacket(mac_number(mac), ip_interface(end.address).version, port)
+        for end, mac in ends_with_mac
+        for port in end.udp_ports
     }
-    # By MAC, for a VLAN device has that of its parent.
+    # Match the devices by MAC address, because a VLAN device has the MAC address of its parent device.
     inlets = frozenset(peer for device in devices.values() if device.mac in macs for peer in device.peers)
     return HostTunnels(tuple(sorted(packets)), inlets)
 
@@ -41,9 +48,10 @@ def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> H
 def tunnel_guards(
     tunnels: HostTunnels, switches: Sequence[Switch], ovs: OvsState, ofports: Mapping[PortKey, int]
 ) -> Mapping[str, TunnelGuard]:
-    """Bridge -> what it drops. switches: of one topology.
+    """Return the forged tunnel packets that each userspace bridge of one topology must drop.
 
-    A network that leads to the underlay device is left out: real tunnel packets may pass through it.
+    A network that leads to the underlay device is exempt, because genuine tunnel packets may pass through
+    that network.
     """
     if not tunnels.packets:
         return {}
@@ -53,7 +61,7 @@ def tunnel_guards(
 
 
 def _networks_of(devices: Iterable[str], switch: Switch, ofports: Mapping[PortKey, int]) -> set[int]:
-    """Tags of the networks in which a bridge has any of these devices as a port."""
+    """Return the tags of the networks that the given devices carry as ports of a bridge."""
     keys = (PortKey(switch.name, device) for device in devices)
     numbers = {ofports[key] for key in keys if key in ofports}
     if not numbers:

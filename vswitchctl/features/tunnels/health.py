@@ -1,4 +1,4 @@
-"""Observe tunnels by their BFD state, and the underlay by pings of full size."""
+"""Observe the health of tunnels with BFD, and test the underlay MTU with full-sized pings."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import OVERHEAD
 
 MTU_CAUSE: Final = "underlay-mtu"
-"""One device with a small MTU affects many pairs of hosts, so all such faults are one problem."""
+"""All underlay MTU faults share this cause, because one misconfigured device affects many host pairs."""
 
 LATE_PEER_TIMEOUT: Final = scaled(2.0)
-"""An observation waits this many seconds for a new tunnel whose peer may have applied the topology late."""
+"""The seconds to wait for a new tunnel to come up, because the peer may apply the topology later."""
 
 LATE_PEER_INTERVAL: Final = scaled(0.1)
 
@@ -74,7 +74,10 @@ class TunnelGroup:
         return min(hosts[end].mtu for end in ends) if all(end in hosts for end in ends) else 0
 
     def read_bfd(self, ovs: ObservedOvs | None, overdue: Collection[PortKey]) -> None:
-        """Set the state of the ports. `overdue` holds the ports that the reconcile loop counts as failed."""
+        """Record the BFD state of the tunnel ports.
+
+        `overdue` contains the ports that the reconcile loop counts as failed.
+        """
         self.is_known = ovs is not None
         down = {} if ovs is None else {port: ovs.down[port] for port in self.ports if port in ovs.down}
         self.failed = [port for port, has_worked in down.items() if has_worked or port in overdue]
@@ -112,7 +115,8 @@ class TunnelObserver:
                 continue
             stored, layout = layouts[topology]
             place, peer = layout.places.get(port.bridge), layout.places.get(b if a == port.bridge else a)
-            if place and peer and peer in layout.addresses:  # The last pass may be of an older generation.
+            # A bridge may be unknown, because the last reconcile pass may have used an older topology.
+            if place and peer and peer in layout.addresses:
                 group = TunnelGroup(stored, layout, place, peer, spec.tunnel.port)
                 groups.setdefault((topology, place, peer), group).ports.append(port)
         return list(groups.values())
@@ -144,7 +148,10 @@ class TunnelObserver:
 
 
 def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]) -> bool:
-    """Check whether a tunnel that has never worked counts as failed, although its peer replies to pings."""
+    """Return whether a failed tunnel may still be starting.
+
+    Such a tunnel has never been up, but its peer replies to pings.
+    """
     return any(
         not set(group.failed).isdisjoint(group.starting)
         and group.address in replies
@@ -154,14 +161,14 @@ def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]) -> 
 
 
 def underlay_cause(place: str) -> str:
-    """Return the cause of all faults that follow from a host that reaches no other host by its tunnels."""
+    """Return the root cause ID for a host that cannot reach any other host through its tunnels."""
     return f"underlay:{place}"
 
 
 def judge_tunnels(
     host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]
 ) -> Iterator[HealthView]:
-    """Return one view for each group. `replies` has the results of this host's pings by address."""
+    """Yield the health of each group of tunnels. `replies` maps peer addresses to ping results."""
     by_place = defaultdict[str, list[TunnelGroup]](list)
     for group in groups:
         by_place[group.place].append(group)
@@ -232,7 +239,7 @@ def _blocks(ports: Sequence[PortKey], larger_than: int = 0) -> tuple[Blockage, .
 
 
 def _uplink_causes(group: TunnelGroup, place: str) -> tuple[str, ...]:
-    """Return the causes of the uplinks whose devices also carry the tunnels of a host."""
+    """Return the root cause IDs of the uplinks whose devices also carry the tunnels of a host."""
     host = group.stored.topology.hosts.get(place)
     underlay = None if host is None else host.underlay
     return tuple(
