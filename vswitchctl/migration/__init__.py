@@ -1,1 +1,1 @@
-"""Live migration: start, state machine, transfer of connections, announcement, history."""
+"""Start and record live migrations, and move the ports and connections of a VM to its new host."""

@@ -1,7 +1,9 @@
-"""RARP announcement (as gratuitous ARP) of guests after a live migration.
+"""Announce the MAC addresses of a VM with RARP after the VM has migrated to this host.
 
-Our own bridges follow the reports of hosts, for MACs that the topology declares. Linux bridges and switches
-behind uplinks learn the new port from the frame; so do all bridges, for MACs learned behind a guest's port.
+The RARP frames serve the same purpose as gratuitous ARP. The bridges of vswitchctl get the location of a
+declared MAC address from the intent database. Linux bridges and physical switches can learn the new location
+only from a frame. All bridges need a frame for the undeclared MAC addresses behind the VM's port, such as the
+addresses of nested VMs.
 """
 
 from __future__ import annotations
@@ -36,16 +38,22 @@ LOG = logging.getLogger(__name__)
 MACS = "/api/v1/macs"
 
 HERE = (GuestState.RUNNING, GuestState.COMING)
-"""States in which a guest that was handed over to this host is announced. Until then physical switches send
-to its former host, where all that is sent during the pause would be lost."""
+"""The states in which a VM is announced after its handover to this host.
+
+The VM is announced even while it is still paused. Until the announcement, physical switches send the VM's
+frames to the source host, where the frames would be lost.
+"""
 
 _Key = tuple[str, str]
-"""Topology and node of a guest."""
+"""Identifies a VM or namespace by its topology name and node name."""
 
 
 @dataclass(slots=True)
 class _Behind:
-    """MACs learned behind a guest on its source host, by interface. read: when, by time.monotonic()."""
+    """The MAC addresses that the source host has learned on the ports of a migrating VM.
+
+    `macs` is keyed by interface. `read` is the time.monotonic() value at which the addresses were fetched.
+    """
 
     macs: dict[str, list[int]]
     read: float
@@ -53,9 +61,10 @@ class _Behind:
 
 @dataclass(slots=True)
 class ArrivedVms:
-    """Finds the VMs to announce. Only the thread of the migration coordinator may use this object.
+    """Announces the MAC addresses of the VMs that have migrated to this host.
 
-    The frames are sent in that thread, because any delay would add to the downtime of the VM.
+    Only the thread of the migration coordinator may use this object. That thread also sends the frames,
+    because any delay would add to the downtime of the VM.
     """
 
     host: str
@@ -66,13 +75,13 @@ class ArrivedVms:
 
     @property
     def waiting(self) -> bool:
-        """Whether guests may come with others nested in them."""
+        """Return whether the learned MAC addresses of an incoming VM need periodic refreshing."""
         return bool(self._behind)
 
     def announce_new(self, guests: Iterable[Guest], intent: Intent) -> Mapping[_Key, int]:
-        """Announce guests that came to this host; returns the number of learned MACs behind each."""
+        """Announce the newly arrived VMs, and return the number of learned MAC addresses of each VM."""
         guests, announced = tuple(guests), {}
-        if self._known is None:  # guests that never migrated need no announcement
+        if self._known is None:  # VMs that have never migrated need no announcement when the daemon starts.
             self._known = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
         for guest in guests:
             stored, key = intent.get(guest.topology), _key(guest)
@@ -88,10 +97,10 @@ class ArrivedVms:
         return announced
 
     def _look_behind(self, guest: Guest, stored: Stored) -> None:
-        """Ask the source host for the MACs learned behind a guest."""
-        ends = {end: learn_limit(stored.topology, end) for end in _ends(guest, stored)}
-        remembered, now = self._behind.get(_key(guest)), time.monotonic()
-        if not any(ends.values()) or (remembered is not None and now - remembered.read < REFRESH):
+        """Fetch and cache the MAC addresses that the source host has learned on a VM's ports."""
+        learn_limits = {end: learn_limit(stored.topology, end) for end in _ends(guest, stored)}
+        cached, now = self._behind.get(_key(guest)), time.monotonic()
+        if not any(learn_limits.values()) or (cached is not None and now - cached.read < REFRESH):
             return
         query = (("topology", guest.topology), ("kind", "learned"))
         try:
@@ -108,16 +117,20 @@ class ArrivedVms:
             )  # fmt: skip
             return
         macs = {
-            end: [mac for port, mac in learned if port == end and mac >> 48 == 0][:ends_of_port]
-            for end, ends_of_port in ends.items()
+            end: [mac for port, mac in learned if port == end and mac >> 48 == 0][:limit]
+            for end, limit in learn_limits.items()
         }
         self._behind[_key(guest)] = _Behind(macs, now)
 
     def _announce(self, guest: Guest, stored: Stored) -> int:
-        """Its ports have accepted frames since before it ran here."""
-        behind = self._behind.pop(_key(guest), _Behind({}, 0.0)).macs
-        announce_now(self.loop, self._build_frames(guest, stored, behind))
-        return sum(map(len, behind.values()))
+        """Send the RARP frames of a VM, and return the number of learned MAC addresses among them.
+
+        The frames can be sent at once, because the VM's ports accept frames even before the VM runs on this
+        host.
+        """
+        learned_macs = self._behind.pop(_key(guest), _Behind({}, 0.0)).macs
+        announce_now(self.loop, self._build_frames(guest, stored, learned_macs))
+        return sum(map(len, learned_macs.values()))
 
     def _build_frames(
         self, guest: Guest, stored: Stored, learned_macs: Mapping[str, list[int]]

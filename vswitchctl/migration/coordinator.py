@@ -1,7 +1,8 @@
-"""Coordinate live migration on this host: reports to other hosts, connections, announcement, history.
+"""Coordinate the live migrations to and from this host.
 
-A thread re-evaluates the state at each change in libvirt, the database or the switch, by the rules of
-`migration/state_machine.py`. Another one transfers connections: `migration/incoming_connections.py`.
+A thread applies the rules of `migration/state_machine.py` after each change in libvirt, the database or the
+switch. The thread then reports to the other hosts, announces arrived VMs and updates the migration history. A
+second thread transfers the connections (see `migration/incoming_connections.py`).
 """
 
 from __future__ import annotations
@@ -30,15 +31,18 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
 SEND_SECONDS = scaled(10.0)
-"""Timeout for the database to take a handover that a caller waits for."""
+"""The seconds that a caller waits for the database to accept the handover of a namespace."""
 
 _Keys = Set[tuple[str, str]]
-"""Topology and node of guests."""
+"""A set of VMs and namespaces, each identified by its topology name and node name."""
 
 
 @dataclass(slots=True)
 class MigrationCoordinator(Watcher):
-    """Thread-safe: `wake`, `send`, `aborted`, `close`."""
+    """Runs the migration state machine of this host in a worker thread.
+
+    Any thread may call `wake`, `send`, `aborted` and `close`.
+    """
 
     host: str
     store: IntentDatabase
@@ -61,11 +65,11 @@ class MigrationCoordinator(Watcher):
         self._worker.start()
 
     def wake(self) -> None:
-        """Something may have changed. Returns at once."""
+        """Ask the worker thread to evaluate the migrations again, and return immediately."""
         self._worker.wake()
 
     def send(self, topology: str, node: str, to: str) -> None:
-        """Hand a namespace of this host over to another host. Raises Unreachable."""
+        """Hand a local namespace over to another host. Raise Unreachable if the database does not reply."""
         key = topology, node
         with self._handed:
             self._sent[key] = to
@@ -75,35 +79,38 @@ class MigrationCoordinator(Watcher):
                 raise Unreachable("the intent database does not reply", "try again")
 
     def aborted(self, migration: str) -> None:
-        """An operator aborted a migration from this host: see `MigrationHistory.aborted`. Returns at once."""
+        """Record that an operator has aborted a migration from this host. This method does not block."""
         self.migrations.aborted(migration)
         self.wake()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """A reconcile pass may have made the port of an incoming guest."""
+        """Wake the worker if a reconcile pass may have created the port of an incoming VM."""
         if after.changes or not same(_ports(before), _ports(after)):
             self.wake()
 
     def close(self) -> None:
-        """End after the step under way."""
+        """Stop the worker threads after they have finished their current task."""
         self._worker.close()
         self.arriving.close()
 
     def _look(self) -> float | None:
-        """See `Worker`."""
+        """Evaluate all migrations once, publish this host's reports and update the history.
+
+        Return the seconds until the next evaluation, or None to wait for a change.
+        """
         with self._handed:
             sent = dict(self._sent)
         moves, arrivals = self.store.guests_on_their_way()
-        coming = self.arriving.expected() | self.migrations.under_way()
-        machines = self.lost_hosts.mark_lost(self._guests(moves, arrivals, coming))
-        guests = [*machines, *self._namespaces(moves, sent, coming)]
+        incoming = self.arriving.expected() | self.migrations.under_way()
+        vms = self.lost_hosts.mark_lost(self._guests(moves, arrivals, incoming))
+        guests = [*vms, *self._namespaces(moves, sent, incoming)]
         self.migrations.begin(guests)
         self._ask_incoming(guests)
-        now = desired_reports(self.host, guests)
-        self.arriving.expect(guests, now.arrivals)
+        reports = desired_reports(self.host, guests)
+        self.arriving.expect(guests, reports.arrivals)
         self.migrations.announced(self.arrived_vms.announce_new(guests, self.store.read()))
-        if guests or any(move.host == self.host for some in (moves, arrivals) for move in some):
-            self.store.report_guests(now.moves, now.arrivals)
+        if guests or any(move.host == self.host for rows in (moves, arrivals) for move in rows):
+            self.store.report_guests(reports.moves, reports.arrivals)
         with self._handed:
             for key in sent.keys() & self._sent.keys():
                 del self._sent[key]
@@ -111,25 +118,28 @@ class MigrationCoordinator(Watcher):
         self.arriving.follow(guests)
         expected = self.arriving.expected()
         self.arriving.tell(self.migrations)
-        self.migrations.update(guests, now.moves, expected, self._flows)
+        self.migrations.update(guests, reports.moves, expected, self._flows)
         if self.migrations.waiting or self.lost_hosts.waiting:
             return MEASURED_SECONDS
         return REFRESH if self.arrived_vms.waiting else None
 
     def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
-        """VMs of topologies with several hosts, this one among them."""
+        """Return the VMs in multi-host topologies that are relevant to this host."""
         observed = ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
-        last = self.loop.snapshot().last_pass
-        ports = {} if last.ovs is None else last.ovs.ofports
-        documents, desired = self.store.documents(), last.desired.ovs.ports
+        last_pass = self.loop.snapshot().last_pass
+        ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
+        documents, desired = self.store.documents(), last_pass.desired.ovs.ports
         return self._machines.guests(documents, observed, desired, ports, moves, arrivals, coming)
 
     def _ask_incoming(self, guests: Collection[Guest]) -> None:
-        """Learn early which guests of other hosts start here as they come: there is much to prepare."""
+        """Ask libvirt whether the starting domains that belong to other hosts are incoming migrations.
+
+        Knowing this early gives the daemon more time to prepare the network for these VMs.
+        """
         if self.loop.domains is None:
             return
-        starting = {one.name: one for one in self.loop.domains.read().domains if one.starting}
-        starting |= {one.uuid: one for one in starting.values()}
+        starting = {domain.name: domain for domain in self.loop.domains.read().domains if domain.starting}
+        starting |= {domain.uuid: domain for domain in starting.values()}
         for guest in guests if starting else ():
             if guest.at != self.host and guest.domain in starting:
                 self.loop.domains.ask_incoming(starting[guest.domain])
@@ -139,18 +149,23 @@ class MigrationCoordinator(Watcher):
     ) -> Iterator[Guest]:
         if not (moves or sent or coming):
             return iter(())
-        last = self.loop.snapshot().last_pass
-        ports = {} if last.ovs is None else last.ovs.ofports
-        made = {spec.owner for key, spec in last.desired.ovs.ports.items() if key in ports}
-        return namespaces(self.host, sent, moves, coming, self.store.documents(), self.store.read(), made)
+        last_pass = self.loop.snapshot().last_pass
+        ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
+        links_with_ports = {spec.owner for key, spec in last_pass.desired.ovs.ports.items() if key in ports}
+        return namespaces(
+            self.host, sent, moves, coming, self.store.documents(), self.store.read(), links_with_ports
+        )
 
     def _flows(self, guest: Guest) -> int:
-        """Number of flows for its ports."""
-        last = self.loop.snapshot().last_pass
+        """Count the OpenFlow flows that belong to the ports of a VM or namespace."""
+        last_pass = self.loop.snapshot().last_pass
         topology = self.store.read()[guest.topology].topology
-        return port_flows(topology, guest.node, last.desired.flows.values())
+        return port_flows(topology, guest.node, last_pass.desired.flows.values())
 
 
 def _ports(done: Pass) -> tuple[object, ...]:
-    """Those that are there, and those that are to be: the same objects as long as nothing changes."""
+    """Return the existing ports and the desired ports of a reconcile pass.
+
+    Both objects keep their identity for as long as the ports do not change.
+    """
     return done.ovs and done.ovs.ofports, done.desired.ovs.ports

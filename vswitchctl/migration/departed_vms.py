@@ -1,4 +1,4 @@
-"""Record of guests that migrated away from this host: downtime, and when they were cleaned up."""
+"""Record the downtime and the cleanup time of the VMs that migrate away from this host."""
 
 from __future__ import annotations
 
@@ -12,14 +12,18 @@ from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.views.migrations import Departure
 
 MEASURED_SECONDS = 1.0
-"""libvirt reports the downtime just after a guest has left; of one that was shut off, never."""
+"""The seconds to wait for libvirt to report the downtime of a VM that has left this host.
+
+libvirt reports the downtime shortly after a live migration, and never for a VM that was shut off.
+"""
 
 
 @dataclass(slots=True)
 class _OutgoingMigration:
-    """A departing guest. still, handed, cleared: when paused, handed over and gone, by time.monotonic().
+    """The progress of a migration away from this host, with times from time.monotonic().
 
-    ran: when it was last seen running here.
+    `ran` is when the VM was last seen running here, and `still` is when the VM was paused. `handed` is the
+    time of the handover. `cleared` is when the VM and its ports were gone from this host.
     """
 
     still: float
@@ -31,12 +35,20 @@ class _OutgoingMigration:
 
 
 class OutgoingMigrations:
-    """For the mover's thread alone, but for `aborted`: ids of migrations that an operator aborted here."""
+    """Tracks the migrations away from this host.
+
+    Only the thread of the migration coordinator may use this object. The exception is the queue `aborted`, to
+    which any thread may add the ID of a migration that an operator has aborted.
+    """
 
     def __init__(
         self, host: str, handover: Callable[[Move], str], paused: Callable[[str, float], int | None]
     ) -> None:
-        """handover: gives the id of one. paused: see `LibvirtDriver.paused`."""
+        """Create the tracker for the outgoing migrations of `host`.
+
+        `handover` returns the ID of a handover. `paused` returns the downtime that libvirt measured for a
+        domain (see `LibvirtDriver.paused`).
+        """
         self.kept: tuple[Departure, ...] = ()
         self.aborted: Queue[str] = Queue()
         self._host = host
@@ -48,11 +60,11 @@ class OutgoingMigrations:
 
     @property
     def waiting(self) -> bool:
-        """Whether libvirt has yet to report the downtime of a departed guest."""
+        """Return whether libvirt has yet to report the downtime of a VM that has left this host."""
         return bool(self._gone)
 
     def begin(self, guests: Iterable[Guest]) -> None:
-        """Note which guests are paused, before this host hands any over."""
+        """Record which VMs are paused for a migration. Call this method before handing any VM over."""
         now = time.monotonic()
         for guest in guests:
             if guest.at == self._host:
@@ -65,16 +77,19 @@ class OutgoingMigrations:
                     self._ways.pop(key, None)
 
     def _has_left(self, guest: Guest) -> bool:
-        """Whether it has migrated faster than its new host, or this one, could follow."""
-        ran = self._ran.get((guest.topology, guest.node))
+        """Return whether a VM finished its live migration before this host could hand the VM over."""
+        last_running = self._ran.get((guest.topology, guest.node))
         return (
             guest.state is GuestState.ABSENT
-            and ran is not None
-            and self._paused(guest.domain, ran) is not None
+            and last_running is not None
+            and self._paused(guest.domain, last_running) is not None
         )
 
     def update(self, guests: Iterable[Guest], moves: Iterable[Move]) -> bool:
-        """Record departures, after the handover by `moves`; returns whether `kept` has grown."""
+        """Record the finished and aborted outgoing migrations, and return whether a record was added.
+
+        `moves` are the handovers that this host has just published.
+        """
         former_count, now = len(self.kept), time.monotonic()
         while not self.aborted.empty():
             self.kept = *self.kept, Departure(time.time_ns() // 10**6, self.aborted.get(), 0, 0, 0)
@@ -95,14 +110,19 @@ class OutgoingMigrations:
         return len(self.kept) > former_count
 
     def _tell(self, migration: _OutgoingMigration, now: float) -> bool:
-        """Record a departed guest; False while libvirt may yet report its downtime."""
-        paused = self._paused(migration.domain, migration.ran) if migration.domain else 0
-        if paused is None and now < migration.cleared + MEASURED_SECONDS:
+        """Record the departure of a VM, and return whether the record was added.
+
+        The record is postponed while libvirt may still report the downtime of the VM.
+        """
+        downtime_ms = self._paused(migration.domain, migration.ran) if migration.domain else 0
+        if downtime_ms is None and now < migration.cleared + MEASURED_SECONDS:
             return False
-        still, cleared = (
+        handover_ms, cleanup_ms = (
             round((migration.handed - migration.still) * 1000),
             round((migration.cleared - migration.handed) * 1000),
         )
-        departure = Departure(time.time_ns() // 10**6, migration.handover, still, cleared, paused or 0)
+        departure = Departure(
+            time.time_ns() // 10**6, migration.handover, handover_ms, cleanup_ms, downtime_ms or 0
+        )
         self.kept = *self.kept, departure
         return True

@@ -1,4 +1,4 @@
-"""Evacuate (drain) a host: migrate all guests, a few at a time."""
+"""Evacuate (drain) a host by migrating all of its VMs and movable namespaces, a few at a time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NOWHERE = (
 
 
 class Evacuation:
-    """`run` once; `stop` from any thread."""
+    """One evacuation of a host. Call `run` only once. Any thread may call `stop`."""
 
     def __init__(
         self,
@@ -31,7 +31,10 @@ class Evacuation:
         goals: Mapping[str, str],
         request: EvacuationRequest,
     ) -> None:
-        """goals: guest -> host, '' for none."""
+        """Prepare the evacuation of a host.
+
+        `goals` maps each VM or namespace to its destination host, or to '' if no host is suitable.
+        """
         self._migrate = migrate
         self._abort = abort
         self._goals = goals
@@ -40,24 +43,27 @@ class Evacuation:
         self._told: Queue[EvacuationProgress | None] = Queue()
 
     def stop(self) -> None:
-        """Abort the migrations under way, and start no more. Returns at once."""
+        """Abort the running migrations, and start no further migrations. This method does not block."""
         self._stopping.set()
 
     def run(self) -> Generator[EvacuationProgress]:
-        """Destination, progress and result of each guest. Closing the generator aborts the evacuation."""
+        """Run the evacuation, and yield the destination, progress and result of each migration.
+
+        Closing the generator aborts the evacuation.
+        """
         for guest, to in self._goals.items():
             yield EvacuationProgress(guest=guest, to=to, phase="waiting")
         with ThreadPoolExecutor(self._request.parallel, "evacuation") as threads:
-            moves = [threads.submit(self._move, guest, to) for guest, to in self._goals.items()]
-            for move in moves:
-                move.add_done_callback(lambda _: self._told.put(None))
+            futures = [threads.submit(self._move, guest, to) for guest, to in self._goals.items()]
+            for future in futures:
+                future.add_done_callback(lambda _: self._told.put(None))
             try:
-                for _ in moves:
+                for _ in futures:
                     yield from iter(self._told.get, None)
             finally:
                 self.stop()
-        for move in moves:
-            move.result()
+        for future in futures:
+            future.result()
 
     def _move(self, guest: str, to: str) -> None:
         try:
@@ -80,7 +86,8 @@ class Evacuation:
         request = MigrationRequest(to=to, **self._request.way())
         for step in self._migrate(guest, request):
             self._say(guest, to, step)
-            if self._stopping.is_set() and step.phase != "done":  # again: it may not have begun yet
+            # Repeat the abort at each progress update, because the migration may not have started earlier.
+            if self._stopping.is_set() and step.phase != "done":
                 self._abort(guest)
 
     def _say(self, guest: str, to: str, step: MigrationProgress) -> None:

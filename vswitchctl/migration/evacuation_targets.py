@@ -1,4 +1,4 @@
-"""Choose the destination host of each guest in an evacuation. Pure."""
+"""Choose the destination host of each VM and namespace in an evacuation."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ from collections.abc import Mapping, Set
 
 
 def spread(goals: Mapping[str, Set[str]]) -> dict[str, str]:
-    """Guest -> its destination host, '' for none: spread as evenly as `goals` allow.
+    """Assign a destination host to each VM, and spread the VMs evenly over the hosts.
 
-    goals: guest -> hosts that could take it. The most constrained guests are placed first. Deterministic.
+    `goals` maps each VM or namespace to its possible destinations. The VMs with the fewest choices are placed
+    first, and a VM without any choice gets ''. The result is deterministic.
     """
     load = Counter[str]()
     host_of = dict[str, str]()
-    for guest, hosts in sorted(goals.items(), key=lambda one: (len(one[1]), one[0])):
+    for guest, hosts in sorted(goals.items(), key=lambda item: (len(item[1]), item[0])):
         host_of[guest] = min(hosts, key=lambda host: (load[host], host), default="")
         load[host_of[guest]] += 1
     return {guest: host_of[guest] for guest in goals}

@@ -1,7 +1,8 @@
-"""Migration history: records of migrations to this host, in the database, as events, and for Prometheus.
+"""Record the migrations to this host in the database, as events and as Prometheus metrics.
 
-The mover reports each evaluation and the transferred connections. Nothing here blocks: the reporter's thread
-writes, and not between a guest's handover and its start.
+The migration coordinator passes in the state of the VMs and the transferred connections. Recording does not
+block, because the thread for status reports writes to the database. A migration causes no write between the
+handover and the moment when the VM resumes.
 """
 
 from __future__ import annotations
@@ -30,21 +31,23 @@ from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome,
 from vswitchctl.pipeline.cookies import beginning
 
 MAX_RECORDS = 50
-"""Maximum migrations to a host, and from it; the oldest go first."""
+"""A host keeps at most this many migration records per direction, and deletes the oldest first."""
 
 REFUSED = "rejected by the switch"
-"""Reason for a lost connection that has no other."""
+"""The reason that is recorded for a lost connection if no more specific reason is known."""
 
 
 Keep = Callable[[tuple[MigrationView, ...], tuple[Departure, ...]], None]
-"""Writes records of guests that came, and that left."""
+"""A function that stores the records of the incoming and the outgoing migrations."""
 
 
 class Transfer(NamedTuple):
-    """Conntrack entries transferred with a guest's interface: all of them, or the difference.
+    """The result of copying an interface's conntrack entries from the source host of a migration.
 
-    guest: topology and node. lost: entries that are missing here, and `why` for some. whole: replaces earlier
-    transfers. last: made after the handover. at: its end, by time.monotonic(), after so many seconds.
+    `guest` is the topology name and node name of the VM. `lost` are the entries that are missing on this
+    host, and `why` counts the known reasons. `whole` is true for a full copy, which replaces earlier
+    transfers, and false for an incremental copy. `last` is true for the copy after the handover. The transfer
+    took `seconds` and ended at the time.monotonic() value `at`.
     """
 
     guest: tuple[str, str]
@@ -60,7 +63,7 @@ class Transfer(NamedTuple):
 
 @dataclass(slots=True)
 class _ZoneConnections:
-    """Connections of an interface; left: number left behind, by reason."""
+    """The transferred connections of an interface. `left` counts the lost connections by reason."""
 
     connections: set[tuple[object, ...]] = field(default_factory=set)
     left: Counter[str] = field(default_factory=Counter)
@@ -68,10 +71,11 @@ class _ZoneConnections:
 
 @dataclass(slots=True)
 class _IncomingMigration:
-    """An incoming migration, until all of its connections are renewed.
+    """A migration to this host, tracked until real packets have renewed all copied conntrack entries.
 
-    began: by time.monotonic(). taken: by conntrack zone. unrenewed: zones with connections still to renew.
-    transfers: since the last look.
+    `began` is a time.monotonic() value. `taken` contains the transferred connections of each conntrack zone.
+    `unrenewed` contains the zones whose entries still await renewal. `transfers` are the transfers that
+    `record` does not include yet.
     """
 
     record: MigrationView
@@ -82,7 +86,10 @@ class _IncomingMigration:
 
 
 class MigrationHistory:
-    """For the mover's thread alone."""
+    """Keeps the migration records of this host.
+
+    Only the thread of the migration coordinator may use this object, but any thread may call `aborted`.
+    """
 
     def __init__(
         self,
@@ -93,9 +100,10 @@ class MigrationHistory:
         instruments: Instruments,
         paused: Callable[[str, float], int | None],
     ) -> None:
-        """keep: has all records written to the database, and returns at once.
+        """Create the migration history of `host`.
 
-        paused: see `OutgoingMigrations`.
+        `keep` queues all records for writing to the database, and must not block. `paused` returns the
+        downtime that libvirt measured for a domain.
         """
         self._host = host
         self._store = store
@@ -108,7 +116,10 @@ class MigrationHistory:
         self._numbers: dict[tuple[str, str], int] | None = None
 
     def begin(self, guests: Collection[Guest]) -> None:
-        """Open and update records, before this host acts. Raises Unreachable, the first time."""
+        """Open or update the migration records before this host acts on the state of the VMs.
+
+        The first call reads the database, and may raise Unreachable.
+        """
         self._known()
         self._departures.begin(guests)
         former_numbers, self._numbers = self._numbers, {}
@@ -116,11 +127,13 @@ class MigrationHistory:
             key, move = (guest.topology, guest.node), handing(guest)
             migration, number = self._ways.get(key), 0 if move is None else move.number
             self._numbers[key] = number
-            # A namespace is here as soon as it is handed over: no `Arrival` comes first.
-            at_once = (
+            # A namespace is handed over without a prior `Arrival` report, so a new handover opens a record.
+            is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
-            if (at_once or comes(guest, self._host)) and (migration is None or not migration.record.open):
+            if (is_new_handover or comes(guest, self._host)) and (
+                migration is None or not migration.record.open
+            ):
                 migration = self._ways[key] = self._begun(guest, move)
             if migration is None or not migration.record.open:
                 continue
@@ -131,12 +144,18 @@ class MigrationHistory:
                 )
 
     def under_way(self) -> Set[tuple[str, str]]:
-        """Topology and node of guests on their way here. Raises Unreachable, the first time."""
+        """Return (topology, node) for each VM or namespace that is migrating to this host.
+
+        The first call reads the database, and may raise Unreachable.
+        """
         self._known()
         return {key for key, migration in self._ways.items() if migration.record.open}
 
     def announced(self, guests: Mapping[tuple[str, str], int]) -> None:
-        """guests: topology and node -> number of announced MACs that were learned behind them."""
+        """Record that this host has announced the MAC addresses of arrived VMs.
+
+        `guests` maps (topology, node) to the number of learned MAC addresses that were announced for the VM.
+        """
         for key, macs in guests.items():
             migration = self._ways.get(key)
             if migration is not None and migration.record.open:
@@ -144,7 +163,7 @@ class MigrationHistory:
                 migration.record = done(record, Step.ANNOUNCED, _ms(migration))
 
     def took(self, transfer: Transfer) -> None:
-        """Count transferred connections."""
+        """Add a transfer of conntrack entries to the connection counts of its migration."""
         migration = self._ways.get(transfer.guest)
         if migration is None:
             return
@@ -165,13 +184,13 @@ class MigrationHistory:
         expected: Collection[tuple[str, str]],
         flows: Callable[[Guest], int],
     ) -> None:
-        """Update records, after connections were transferred.
+        """Update the migration records with the transferred connections and the outcomes.
 
-        moves: what this host reports of guests. expected: topology and node of guests with connections still
-        to come. flows: the number of flows for a guest's ports.
+        `moves` are the handovers that this host publishes. `expected` contains (topology, node) for the VMs
+        whose connection transfer is unfinished. `flows` counts the flows of a VM's ports.
         """
         records, guest_of_key = self._known(), {(guest.topology, guest.node): guest for guest in guests}
-        written = self._departures.update(guest_of_key.values(), moves)
+        needs_write = self._departures.update(guest_of_key.values(), moves)
         for key, migration in list(self._ways.items()):
             former = records.get(migration.record.id)
             if migration.record.open:
@@ -186,26 +205,30 @@ class MigrationHistory:
                 }
             if migration.record != former:
                 self._say(former, migration.record)
-                # No writes between handover and start: they would delay the host that hands it over.
-                written |= migration.record.at(Step.HANDED_OVER) is None or not migration.record.open
+                # Do not write to the database between the handover and the moment when the VM resumes. The
+                # write would delay the source host.
+                needs_write |= migration.record.at(Step.HANDED_OVER) is None or not migration.record.open
             if not migration.record.open:
                 migration.taken = {}
                 if not migration.unrenewed:
                     del self._ways[key]
-        if written:
+        if needs_write:
             self._write()
 
     @property
     def waiting(self) -> bool:
-        """See `OutgoingMigrations`."""
+        """Return whether libvirt has yet to report the downtime of a VM that has left this host."""
         return self._departures.waiting
 
     def aborted(self, migration: str) -> None:
-        """An operator aborted this one, from here to another host. By any thread; kept with the next look."""
+        """Note that an operator has aborted an outgoing migration.
+
+        Any thread may call this method. The next call of `update` stores the record.
+        """
         self._departures.aborted.put(migration)
 
     def renewed(self, zones: Collection[int]) -> None:
-        """Every connection of these zones has been renewed by its own packets."""
+        """Record that real packets have renewed all copied conntrack entries in the given zones."""
         for key, migration in list(self._ways.items()):
             if migration.record.open or migration.unrenewed.isdisjoint(zones):
                 continue
@@ -216,19 +239,23 @@ class MigrationHistory:
                 self._write()
 
     def _known(self) -> dict[str, MigrationView]:
-        """Records of incoming migrations, by id. Those under way when a daemon ended are resumed."""
+        """Return the records of the incoming migrations, keyed by ID.
+
+        The first call loads the records from the database, and resumes the records that were open when the
+        daemon stopped.
+        """
         if self._kept is None:
             records, self._departures.kept = self._store.kept_migrations()
             self._kept = {record.id: record for record in records}
             for record in self._kept.values():
                 if record.open:
-                    passed = (datetime.now(UTC) - record.began).total_seconds()
+                    elapsed = (datetime.now(UTC) - record.began).total_seconds()
                     node = record.entity.partition("/")[2]
-                    self._ways[record.topology, node] = _IncomingMigration(record, time.monotonic() - passed)
+                    self._ways[record.topology, node] = _IncomingMigration(record, time.monotonic() - elapsed)
         return self._kept
 
     def _begun(self, guest: Guest, move: Move | None) -> _IncomingMigration:
-        """move: the handover to the host that has the guest."""
+        """Open the record of a new incoming migration. `move` is the VM's latest handover, or None."""
         source = move.host if move is not None and guest.at == self._host else guest.at
         record = MigrationView(
             began=datetime.now(UTC), id=secrets.token_hex(4), topology=guest.topology,
@@ -238,24 +265,24 @@ class MigrationHistory:
         return _IncomingMigration(done(record, Step.COMING, 0), time.monotonic())
 
     def _counted(self, migration: _IncomingMigration) -> MigrationView:
-        """The record with the connections transferred since the last look."""
+        """Return the migration's record, updated with the connection transfers since the previous call."""
         if not migration.transfers:
             return migration.record
         untransferred = sum((zone.left for zone in migration.taken.values()), Counter[str]())
         count = sum(len(zone.connections) for zone in migration.taken.values())
         record = migration.record.model_copy(update={"connections": count, "left": dict(untransferred)})
         for step in (Step.CONNECTIONS_COPIED, Step.DIFFERENCE_TAKEN):
-            some = [
+            transfers = [
                 transfer
                 for transfer in migration.transfers
                 if transfer.last == (step is Step.DIFFERENCE_TAKEN)
             ]
-            if some:
-                end, took = (
-                    max(transfer.at for transfer in some) - migration.began,
-                    sum(transfer.seconds for transfer in some),
+            if transfers:
+                end, duration = (
+                    max(transfer.at for transfer in transfers) - migration.began,
+                    sum(transfer.seconds for transfer in transfers),
                 )
-                record = done(record, step, round(end * 1000), round(took * 1000))
+                record = done(record, step, round(end * 1000), round(duration * 1000))
         migration.transfers = []
         return record
 
@@ -278,7 +305,7 @@ def _ms(migration: _IncomingMigration) -> int:
 
 
 def port_flows(topology: Topology, node: str, tables: Iterable[PartedTable]) -> int:
-    """Number of flows for the ports of a node."""
+    """Count the OpenFlow flows that belong to the ports of a node."""
     links = links_of(topology, node)
     entities = (name for end, _, link in links for name in (f"interfaces/{end}", f"links/{link_name(link)}"))
     owners = {beginning(Owner(topology.name, entity)) for entity in entities}

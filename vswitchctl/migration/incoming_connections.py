@@ -1,7 +1,7 @@
-"""Transfer conntrack entries from the source host of a live migration, so that connections survive it.
+"""Copy conntrack entries from the source host, so that a VM's connections survive a live migration.
 
-All of them while memory is still copied, and the difference after the handover. In a thread of its own:
-neither their number nor a slow source host delays the handover.
+This host fetches all entries while QEMU copies the memory, and only the changed entries after the handover.
+The transfer runs in a separate thread, so neither many entries nor a slow source host can delay the handover.
 """
 
 from __future__ import annotations
@@ -34,25 +34,32 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 LOG = logging.getLogger(__name__)
 
 RENEWAL_SECONDS = 10.0
-"""Interval of checks whether transferred connections have been renewed by their own packets."""
+"""The seconds between two checks whether real packets have renewed the copied conntrack entries."""
 
 PREPARE_SECONDS = 10.0
-"""Time after the daemon's start when the client of other hosts is made: until then it has more to do."""
+"""The seconds after startup at which the daemon creates its HTTP client for other hosts.
+
+The delay keeps this work out of the busy startup phase.
+"""
 
 GIVE_UP_SECONDS = scaled(30.0)
-"""Timeout for the difference: by then UDP and ICMP entries have expired; TCP goes on by the first copy."""
+"""The seconds after which this host stops requesting the final conntrack changes of a migrated VM.
+
+By then, the UDP and ICMP entries have expired. TCP connections continue with the entries from the first copy.
+"""
 
 _Key = tuple[str, str]
-"""Topology and interface."""
+"""Identifies an interface by its topology name and its 'node:interface' name."""
 
 
 @dataclass(slots=True)
 class _IncomingInterface:
-    """An interface with connections to be transferred from another host.
+    """An interface of an incoming VM whose conntrack entries must be copied from the source host.
 
-    end: its name. emptied: its zone is rid of entries from an earlier stay. reading: id of the last transfer.
-    read: when that was, by time.monotonic(). fading: entries that expire in this datapath unless they are
-    injected again. since: when they were first asked for in vain, with the guest here.
+    `end` is the name of the interface. `emptied` is true once the entries from an earlier stay of the VM have
+    been flushed. `reading` is the ID of the last transfer, and `read` is its time.monotonic() value. `fading`
+    are the entries that expire unless they are injected again. `since` is the time of the first failed
+    transfer after the handover.
     """
 
     topology: str
@@ -71,7 +78,10 @@ class _IncomingInterface:
 
 @dataclass(slots=True)
 class ConnectionReceiver:
-    """Thread-safe. done: called, by the thread, when `tell` has news."""
+    """Copies the conntrack entries of incoming VMs in a worker thread. This class is thread-safe.
+
+    The worker calls the callback that was passed to `start` whenever new results are available.
+    """
 
     read: Callable[[], Intent]
     loop: LoopHandle
@@ -96,22 +106,27 @@ class ConnectionReceiver:
         self._worker.start()
 
     def close(self) -> None:
-        """End after the step under way."""
+        """Stop the worker thread after it has finished its current task."""
         self._worker.close()
 
     def expect(self, guests: Collection[Guest], arrivals: Collection[Arrival]) -> None:
-        """Before `arrivals` are reported: from then on, guests may be handed over, whatever fails here."""
+        """Register the interfaces of incoming VMs for a connection transfer.
+
+        Call this method before publishing `arrivals`. After that, the source host may hand a VM over at any
+        time, even if a later step fails on this host.
+        """
         expected_keys, intent = {(arrival.topology, arrival.node) for arrival in arrivals}, self.read()
         moves = {move for guest in guests for move in guest.moves}
         unseen, self._seen = moves - self._seen, moves
         for guest in guests:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
-                # A namespace has no `Arrival`: it is made once it was handed over.
-                last = max(guest.moves, key=lambda move: move.number, default=None)
-                if guest.domain or guest.at != self.loop.host or guest.ported or last not in unseen:
+                # A migrating namespace has no `Arrival` report, because the destination host creates the
+                # namespace only after the handover.
+                last_move = max(guest.moves, key=lambda move: move.number, default=None)
+                if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
                     continue
-                source = last.host
+                source = last_move.host
             for end, _ in _zones(intent.get(guest.topology), guest.node):
                 with self._lock:
                     self._coming.setdefault(
@@ -119,40 +134,43 @@ class ConnectionReceiver:
                     )
 
     def follow(self, guests: Collection[Guest]) -> None:
-        """Pass the current state to the thread. Returns at once."""
+        """Pass the current state of the VMs to the worker thread, and return immediately."""
         self._guests = guests
         self._worker.wake()
 
     def expected(self) -> Set[tuple[str, str]]:
-        """Topology and node of guests with connections still to come."""
+        """Return (topology, node) for each VM or namespace whose connection transfer is unfinished."""
         with self._lock:
             return {(topology, split_end(end)[0]) for topology, end in self._coming}
 
     def tell(self, migrations: MigrationHistory) -> None:
-        """Report what was transferred and renewed since the last call."""
+        """Pass the new transfers and the newly renewed conntrack zones to the migration history."""
         with self._lock:
-            (took, self._took), (renewed, self._renewed) = (self._took, []), (self._renewed, set())
-        for transfer in took:
+            (transfers, self._took), (renewed, self._renewed) = (self._took, []), (self._renewed, set())
+        for transfer in transfers:
             migrations.took(transfer)
         migrations.renewed(renewed)
 
-    # -- the thread --------------------------------------------------------------------------------------
+    # The following methods run in the worker thread.
 
     @property
     def _transferred_zones(self) -> frozenset[int]:
         return self.loop.snapshot().fact(TRANSFERRED_ZONES)
 
     def _look(self) -> float | None:
-        """See `Worker`."""
+        """Run the connection transfers that are due, and clean up after the finished transfers.
+
+        Return the seconds until the next run, or None if there is no more work.
+        """
         try:
-            answered = self._follow(self._guests)
+            all_replied = self._follow(self._guests)
             self._settle()
         finally:
             with self._lock:
-                news, self._news = self._news, False
-            if news:
+                has_results, self._news = self._news, False
+            if has_results:
                 self._done()
-        if not answered:
+        if not all_replied:
             return RETRY_SECONDS
         if self._coming or self._transferred_zones:
             return RENEWAL_SECONDS
@@ -162,34 +180,37 @@ class ConnectionReceiver:
         return None
 
     def _follow(self, guests: Collection[Guest]) -> bool:
-        """Transfer what is due; returns whether every source host has answered."""
-        intent, expected, answered = self.read(), self.expected(), True
-        for guest in (one for one in guests if (one.topology, one.node) in expected):
+        """Run the connection transfers that are due, and return whether all transfers succeeded."""
+        intent, expected, all_replied = self.read(), self.expected(), True
+        for guest in (vm for vm in guests if (vm.topology, vm.node) in expected):
             for end, zone in _zones(intent.get(guest.topology), guest.node):
                 interface = self._coming.get((guest.topology, end))
                 if interface is None:
                     continue
-                # A new port gets an empty zone with it, which a reconcile pass has to have prepared.
-                ported = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
-                is_local, over = ported and guest.at == self.loop.host, guest.state is GuestState.ABSENT
-                if is_local or (ported and time.monotonic() - interface.read >= REFRESH):
+                # A reconcile pass empties the conntrack zone of a new port, so the transfer must wait for
+                # that pass.
+                is_ready = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
+                is_local, is_done = is_ready and guest.at == self.loop.host, guest.state is GuestState.ABSENT
+                if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH):
                     replied = self._take(interface, zone, is_local)
-                    answered &= replied
-                    over |= is_local and (replied or _in_vain(interface))
-                if over:
-                    if guest.at != self.loop.host:  # it stays where it was
+                    all_replied &= replied
+                    is_done |= is_local and (replied or _in_vain(interface))
+                if is_done:
+                    # The VM did not arrive, so delete the conntrack entries that were copied for it.
+                    if guest.at != self.loop.host:
                         self._empty(interface, zone)
                     with self._lock:
                         del self._coming[guest.topology, end]
                         self._news = True
-        return answered
+        return all_replied
 
     def _empty(self, interface: _IncomingInterface, zone: int) -> None:
         table = connection_table(self.loop, self.appctl)
         try:
             if table is not None:
                 table.empty(zone)
-        except VswitchctlError as error:  # it is emptied when the guest comes again
+        # A failed flush is harmless, because the zone is flushed again before the VM's next migration here.
+        except VswitchctlError as error:
             LOG.warning(
                 "the migration of interface '%s' to this host did not complete, and the conntrack entries "
                 "that were copied for the interface cannot be deleted: %s",
@@ -197,7 +218,10 @@ class ConnectionReceiver:
             )  # fmt: skip
 
     def _take(self, interface: _IncomingInterface, zone: int, is_local: bool) -> bool:
-        """Transfer an interface's connections; False where that fails."""
+        """Transfer the connections of an interface, and log the result.
+
+        Return False if the transfer fails.
+        """
         self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones | {zone})
         try:
             transfer = self._transfer(interface, zone, is_local)
@@ -221,31 +245,37 @@ class ConnectionReceiver:
         return True
 
     def _transfer(self, interface: _IncomingInterface, zone: int, is_local: bool) -> Transfer | None:
-        """None where there is no bridge yet. Raises Unreachable, NotFound, ApplyError."""
+        """Fetch an interface's conntrack entries from the source host, and inject them on this host.
+
+        Return None if this host has no bridge yet. Raise Unreachable, NotFound or ApplyError if the transfer
+        fails.
+        """
         began = time.monotonic()
         table = connection_table(self.loop, self.appctl)
         if table is None:
             return None
-        if not interface.emptied:  # before the source host is asked: if it is slow, new ones must not end
+        # Flush the conntrack zone before contacting the source host. After a slow reply, a flush could delete
+        # connections that the VM has opened on this host in the meantime.
+        if not interface.emptied:
             table.empty(zone)
             interface.emptied = True
-        reading, put = request_connections(
+        reading, changes = request_connections(
             self.peers, interface.source, interface.topology, interface.end, interface.reading
         )
-        table.end(zone, put.ended)
-        reasons = table.inject(zone, put.connections)
-        interface.fading = fading(interface.fading, put)
+        table.end(zone, changes.ended)
+        reasons = table.inject(zone, changes.connections)
+        interface.fading = fading(interface.fading, changes)
         if interface.reading and began - interface.read >= REFRESH:
             table.inject(zone, interface.fading)
-        missing_connections = missing(put.connections, table.read(zone)) if put.connections else ()
+        missing_connections = missing(changes.connections, table.read(zone)) if changes.connections else ()
         interface.reading, interface.read = reading.reading, time.monotonic()
         return Transfer(
-            (interface.topology, split_end(interface.end)[0]), zone, put, missing_connections, reasons,
+            (interface.topology, split_end(interface.end)[0]), zone, changes, missing_connections, reasons,
             whole=not reading.since, last=is_local, at=interface.read, seconds=interface.read - began,
         )  # fmt: skip
 
     def _settle(self) -> None:
-        """Drop the renewal flows of zones in which every connection has been renewed."""
+        """Delete the temporary flows of each conntrack zone whose copied entries have all been renewed."""
         table = connection_table(self.loop, self.appctl) if self._transferred_zones else None
         if table is None:
             return
@@ -260,7 +290,7 @@ class ConnectionReceiver:
 
 
 def _in_vain(interface: _IncomingInterface) -> bool:
-    """Whether the source host has been asked for long enough since the guest is here."""
+    """Return whether the final connection transfer has failed for so long that this host should give up."""
     now = time.monotonic()
     interface.since = interface.since or now
     if now - interface.since < GIVE_UP_SECONDS:
@@ -273,6 +303,6 @@ def _in_vain(interface: _IncomingInterface) -> bool:
 
 
 def _zones(stored: Stored | None, node: str) -> Iterator[tuple[str, int]]:
-    """(interface, conntrack zone) of those of a guest that have one."""
+    """Return (interface, conntrack zone) for each interface of a node that has a conntrack zone."""
     zones = stored.zones.items() if stored is not None else ()
     return ((end, zone) for end, zone in zones if split_end(end)[0] == node)

@@ -1,4 +1,8 @@
-"""Detect dead hosts by guests that run on the host of their file again while another one still has them."""
+"""Detect that the host to which a VM had migrated is dead.
+
+A host is suspected if the database still assigns a VM to it, although the VM runs again on the host that the
+topology file names.
+"""
 
 from __future__ import annotations
 
@@ -11,25 +15,31 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.time_scale import scaled
 
 SETTLED: Final = scaled(3.0)
-"""Grace period in seconds: a live host would by then have handed over a guest that came back home."""
+"""The seconds within which a live host would hand back a VM that runs on its original host again."""
 
 
 class LostHosts:
-    """For the mover's thread alone."""
+    """Finds the VMs that run on this host but are still assigned to a dead host.
+
+    Only the thread of the migration coordinator may use this object.
+    """
 
     def __init__(self, host: str, answers: Callable[[str], bool]) -> None:
-        """host: this one. answers: whether another host's daemon does; may block for some seconds."""
+        """Create the detector for the local host, whose name is `host`.
+
+        `answers` checks whether another host's daemon replies, and may block for several seconds.
+        """
         self._host = host
         self._answers = answers
         self._since: dict[tuple[str, str], float] = {}
 
     @property
     def waiting(self) -> bool:
-        """Whether there is a guest for which the next look may decide."""
+        """Return whether a host is suspected to be dead, so that `mark_lost` must be called again."""
         return bool(self._since)
 
     def mark_lost(self, guests: Iterable[Guest]) -> Iterator[Guest]:
-        """The same guests, with `lost` set where their host is dead."""
+        """Yield the given VMs, and set `lost` on each VM that runs here but is assigned to a dead host."""
         now, before = time.monotonic(), self._since
         self._since = {}
         for guest in guests:

@@ -1,6 +1,7 @@
-"""Migration of network namespaces between hosts, as guests of `state_machine.py`. Pure.
+"""Describe migrating network namespaces as input for `migration/state_machine.py`.
 
-No libvirt reports where one runs: it is on the host that it was handed over to, on request.
+libvirt does not report where a namespace runs. A namespace moves only on request, and its latest handover
+determines its host.
 """
 
 from __future__ import annotations
@@ -26,24 +27,28 @@ def namespaces(
     intent: Intent,
     made: Collection[Owner],
 ) -> Iterator[Guest]:
-    """Namespaces that migrated, or are to. sent: topology and node -> destination host.
+    """Yield the state of each namespace that has migrated or is about to migrate.
 
-    coming: topology and node of those on their way here. One that is back home has no `Move` any more.
-    documents: as files declare them. intent: with migrations. made: links that have ports here.
+    `sent` maps (topology, node) to the requested destination host. `coming` contains the namespaces that are
+    migrating to this host. This set is needed because a namespace that has returned to its declared host has
+    no `Move` report.
+
+    `documents` are the topologies as their files declare them, and `intent` has the same topologies with the
+    migrations applied. `made` contains the links that have ports on this host.
     """
     bases_of = cache(lambda name: bases(documents[name]))
     for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):
         topology = documents.get(name)
         if topology is None or not isinstance(topology.nodes.get(node), Namespace):
             continue
-        own = tuple(move for move in moves if (move.topology, move.node) == (name, node))
+        node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home, base = placement(topology).get(node, ""), bases_of(name).get(node, "")
         state, arrivals = GuestState.ABSENT, tuple[Arrival, ...]()
-        if whereabouts(own, home, base) == host:
+        if whereabouts(node_moves, home, base) == host:
             to = sent.get((name, node), host)
             arrivals = (Arrival(to, name, node, ported=True, running=True),) if to != host else ()
             state = GuestState.LEAVING if arrivals else GuestState.RUNNING
-        now = intent[name].topology
-        links = (link for end, _, link in links_of(now, node) if now.interface(end) is not None)
+        current = intent[name].topology
+        links = (link for end, _, link in links_of(current, node) if current.interface(end) is not None)
         ported = all(Owner(name, f"links/{link_name(link)}") in made for link in links)
-        yield Guest(name, node, home, base, state, ported, own, arrivals)
+        yield Guest(name, node, home, base, state, ported, node_moves, arrivals)

@@ -13,7 +13,7 @@ from vswitchctl.model.views.vms import MigrationProgress
 from vswitchctl.time_scale import scaled
 
 SECONDS = scaled(15.0)
-"""Timeout for both hosts to complete the record; on a busy machine that takes seconds."""
+"""The seconds to wait for both hosts to complete a migration record, which is slow on a busy host."""
 
 
 def with_record(
@@ -23,9 +23,10 @@ def with_record(
     names: Collection[str],
     aborted: Callable[[str], None],
 ) -> Generator[MigrationProgress, None, None]:
-    """The steps; the last one has the record, where a topology has the guest. names: its domain's.
+    """Yield the progress of a migration, and attach the migration record to the last message.
 
-    aborted: called with the record's id where an operator aborted it.
+    A record exists only if the VM is in a topology. `names` contains the name and the UUID of the domain. If
+    the migration is aborted, `aborted` is called with the ID of the record.
     """
     is_recorded = any(
         isinstance(node, Vm) and node.domain in names
@@ -33,7 +34,7 @@ def with_record(
         if to in stored.topology.hosts
         for node in stored.topology.nodes.values()
     )
-    former_ids = {one.id for one in store.migrations(to)} if is_recorded else set()
+    former_ids = {record.id for record in store.migrations(to)} if is_recorded else set()
 
     def new(record: MigrationView) -> bool:
         return record.id not in former_ids and record.domain in names
@@ -53,8 +54,8 @@ def with_record(
         try:
             for step in steps:
                 yield last(step) if is_recorded and step.phase == "done" else step
-        except (Aborted, GeneratorExit):  # the latter where the client disconnects
+        except (Aborted, GeneratorExit):  # GeneratorExit means that the client has disconnected.
             with suppress(Unreachable):
-                for one in filter(new, store.migrations(to) if is_recorded else ()):
-                    aborted(one.id)
+                for record in filter(new, store.migrations(to) if is_recorded else ()):
+                    aborted(record.id)
             raise

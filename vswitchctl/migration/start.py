@@ -1,6 +1,7 @@
-"""Start a live migration on request: of one guest, or of all (evacuation).
+"""Start the migration of one VM or namespace, or the evacuation of a whole host.
 
-libvirt moves VMs; their network follows, however the migration was started (`migration/coordinator.py`).
+libvirt moves the VMs. `migration/coordinator.py` moves their network configuration, regardless of which tool
+started the migration.
 """
 
 from __future__ import annotations
@@ -39,14 +40,16 @@ REMEDY = (
     "libvirt daemons: 'systemctl enable --now virtproxyd-tls.socket'). Alternatively, connect over SSH "
     "with --uri qemu+ssh://"
 )
-"""systemd refuses to start a socket while its service is running (systemd, src/core/socket.c, socket_start).
+"""The advice for a destination host whose libvirt accepts no remote connections.
 
-The sockets are stopped first. Otherwise the daemon's attempt to reconnect can start the service again.
+The commands stop libvirt, because systemd refuses to start a socket while its service is running (systemd,
+src/core/socket.c, socket_start). The sockets are stopped first. Otherwise the daemon's attempt to reconnect
+can start the service again.
 """
 
 
 class MigrationStarter:
-    """Thread-safe."""
+    """Starts and aborts migrations and evacuations. This class is thread-safe."""
 
     def __init__(
         self,
@@ -58,9 +61,11 @@ class MigrationStarter:
         hand_over: Callable[[str, str, str], None],
         aborted: Callable[[str], None],
     ) -> None:
-        """read: topologies with a part here. domains: raises UserError where no libvirt is followed.
+        """Create the migration starter of `host`.
 
-        hand_over: a namespace, by topology and node, to a host. aborted: see `MigrationCoordinator.aborted`.
+        `read` returns the topologies that have a part on this host. `domains` returns the libvirt driver, or
+        raises UserError if libvirt is not configured. `hand_over(topology, node, host)` moves a namespace to
+        another host. `aborted` receives the ID of each migration that an operator aborts.
         """
         self._host = host
         self._read = read
@@ -73,7 +78,10 @@ class MigrationStarter:
         self._evacuation: Evacuation | None = None
 
     def migrate(self, domain: str, request: MigrationRequest) -> Generator[MigrationProgress]:
-        """Migrate a domain to another host. Raises NotFound, UserError, Unreachable."""
+        """Migrate a VM or namespace to another host, and return a generator of progress messages.
+
+        Raise NotFound or UserError for an invalid request, and Unreachable if a host does not reply.
+        """
         _check_way(request)
         hosts = self._store.hosts()
         if request.to not in hosts:
@@ -98,12 +106,16 @@ class MigrationStarter:
             raise _no_bridge(request.to, domain, allowed - {self._host})
         uri, transfer = self._way(request, hosts[request.to].address.rpartition(":")[0])
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
-        if guest is None or not guest.active:  # it arrives once it is started
+        # Do not wait for a migration record, because a shut-off VM is handed over only when it starts.
+        if guest is None or not guest.active:
             return steps
         return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)
 
     def _check_here(self, guest: str) -> None:
-        """Raises UserError where another host has it: only that one can hand it over."""
+        """Raise UserError if `guest` is on another host, or is a namespace that is not movable.
+
+        Only the current host of a VM or namespace can hand it over.
+        """
         for stored in self._read().values():
             for name, host in placement(stored.topology).items():
                 node = stored.topology.nodes[name]
@@ -121,7 +133,7 @@ class MigrationStarter:
                     )
 
     def _namespaces(self) -> Mapping[str, Topology]:
-        """Movable namespaces of this host, with their topologies."""
+        """Map the name of each movable namespace on this host to its topology."""
         return {
             name: stored.topology
             for stored in self._read().values()
@@ -132,7 +144,10 @@ class MigrationStarter:
         }
 
     def _send(self, topology: Topology, node: str, to: str) -> Generator[MigrationProgress]:
-        """Move a namespace's network alone: processes stay behind, in a namespace without a name."""
+        """Move the network configuration of a namespace to another host.
+
+        The processes of the namespace stay on this host, in an unnamed namespace.
+        """
         if to == self._host:
             raise UserError(
                 f"namespace '{node}' is already on host '{to}'",
@@ -154,11 +169,17 @@ class MigrationStarter:
         yield MigrationProgress(phase="done", seconds=time.monotonic() - began)
 
     def abort(self, domain: str) -> None:
-        """Abort a domain's migration, however it was started. Raises NotFound, UserError, Unreachable."""
+        """Abort the migration of a domain, regardless of which tool started the migration.
+
+        Raise NotFound, UserError or Unreachable if the migration cannot be aborted.
+        """
         self._domains().abort(domain)
 
     def _way(self, request: MigrationRequest, address: str) -> tuple[str, str | None]:
-        """URIs of the destination's libvirt, and for memory. address: of that host's daemon, or ''."""
+        """Return the libvirt URI of the destination host and the URI for the memory transfer.
+
+        `address` is the address of the destination host's daemon, or '' if the address is unknown.
+        """
         transfer = request.transfer
         if transfer is None and address and not request.tunnelled:
             transfer = f"tcp://{address}"
@@ -169,7 +190,8 @@ class MigrationStarter:
                 f"the address of host '{request.to}' is unknown",
                 "give the libvirt URI of the destination host: --uri qemu+tls://HOST/system",
             )
-        # The host itself names the transport: blocking port 16514 must not force memory into the clear.
+        # Ask the destination host which transport to use, and never fall back to another transport.
+        # Otherwise, blocking the TLS port 16514 would force an unencrypted transfer of the VM's memory.
         try:
             (line, *_) = self._peers.ask(request.to, Question("/api/v1/hosts")).lines()
         except Unreachable as error:
@@ -185,7 +207,10 @@ class MigrationStarter:
         return f"qemu+{transport}://{address}/system", transfer
 
     def _allowed(self, domain: Domain) -> frozenset[str] | None:
-        """Hosts with bridges for its NICs; None for any, where no topology has it."""
+        """Return the hosts that have bridges for all NICs of a domain.
+
+        Return None if the domain is in no topology, and may therefore migrate to any host.
+        """
         allowed = [
             destinations(stored.topology, name)
             for stored in self._read().values()
@@ -194,17 +219,19 @@ class MigrationStarter:
         ]
         return frozenset.intersection(*allowed) if allowed else None
 
-    # -- evacuation --------------------------------------------------------------------------------------
-
     def evacuate(self, request: EvacuationRequest) -> Generator[EvacuationProgress]:
-        """Migrate all guests to other hosts. Raises NotFound, Conflict, Unreachable."""
+        """Migrate all VMs and movable namespaces to other hosts, and yield the progress.
+
+        Raise NotFound for an unknown destination, Conflict if an evacuation is already running, and
+        Unreachable if a required service does not reply.
+        """
         _check_way(request)
-        others = sorted(self._store.hosts().keys() - {self._host})
+        other_hosts = sorted(self._store.hosts().keys() - {self._host})
         for host in request.to:
-            if host not in others:
+            if host not in other_hosts:
                 raise NotFound(
                     f"the destination '{host}' is unknown or is the host that you are evacuating",
-                    one_of(host, others, "the other hosts are:"),
+                    one_of(host, other_hosts, "the other hosts are:"),
                 )
         if not self._evacuating.acquire(blocking=False):
             raise Conflict(
@@ -213,31 +240,34 @@ class MigrationStarter:
             )
         try:
             guests = self._guests()
-            goals = spread(
+            assignments = spread(
                 {name: self._goals(domain, request.to) for name, domain in guests.items()}
                 | {
                     name: _wanted(destinations(topology, name), request.to) - {self._host}
                     for name, topology in self._namespaces().items()
                 }
             )
-            self._evacuation = Evacuation(self.migrate, self.abort, goals, request)
+            self._evacuation = Evacuation(self.migrate, self.abort, assignments, request)
             yield from self._evacuation.run()
         finally:
             self._evacuation = None
             self._evacuating.release()
 
     def abort_evacuation(self) -> None:
-        """Abort the migrations in progress, and start no more. Raises NotFound."""
+        """Abort the evacuation and its running migrations. Raise NotFound if no evacuation is running."""
         evacuation = self._evacuation
         if evacuation is None:
             raise NotFound(f"host '{self._host}' is not being evacuated")
         evacuation.stop()
 
     def _guests(self) -> Mapping[str, Domain]:
-        """By name, or UUID where names clash; without what is left here of guests on other hosts."""
+        """Return the domains to evacuate, keyed by name, or by UUID if the name is not unique.
+
+        Leftover definitions of VMs that are now on other hosts are skipped.
+        """
         domains = self._domains().read().domains
         names = [domain.name for domain in domains]
-        elsewhere = {
+        remote_domains = {
             node.domain
             for stored in self._read().values()
             for name, host in placement(stored.topology).items()
@@ -248,7 +278,7 @@ class MigrationStarter:
         return {
             domain.name if names.count(domain.name) == 1 else domain.uuid: domain
             for domain in domains
-            if domain.active or elsewhere.isdisjoint((domain.name, domain.uuid))
+            if domain.active or remote_domains.isdisjoint((domain.name, domain.uuid))
         }
 
     def _goals(self, domain: Domain, wanted: Collection[str]) -> frozenset[str]:
@@ -259,7 +289,7 @@ class MigrationStarter:
 
 
 def _check_way(way: MigrationWay) -> None:
-    """Raises UserError for options that libvirt refuses only once it has begun."""
+    """Raise UserError for options that libvirt would refuse only after the migration has started."""
     if way.tunnelled and way.post_copy:
         raise UserError(
             "libvirt does not support post-copy in a tunnelled migration", "omit --post-copy or --tunnelled"
@@ -276,7 +306,7 @@ def _wanted(allowed: frozenset[str], wanted: Collection[str]) -> frozenset[str]:
 
 
 def _no_bridge(host: str, guest: str, others: Collection[str]) -> UserError:
-    """others: hosts that have one."""
+    """Build the error for a destination host without a suitable bridge. `others` are the valid hosts."""
     remedy = (
         one_of(host, sorted(others), "choose one of these hosts:")
         or "link a bridge on the destination host to the same overlay as the bridge on the source host"

@@ -1,15 +1,22 @@
-"""State machine of live and cold migration: what a host reports of a guest in each state. Pure.
+"""Decide what a host reports about a VM in each state of a live or cold migration.
 
-Each step follows from the observed state: however the migration was started, and whichever daemon was down
-meanwhile, the result is the same. So there is nothing to resume, and nothing half done to clean up.
+The reports depend only on the observed state. The result is the same regardless of which tool started the
+migration, and of which daemon was down in the meantime. A daemon therefore has no unfinished steps to resume
+or clean up.
 
-    its port is made at the destination, without traffic          destination: an `Arrival`
-    it is paused at the source, for the switch-over               source: a `Move`, and all hosts follow
-    it runs at the destination, and was never seen to come        destination: an `Arrival` without a port
-    it does not run at the source                                 source: a `Move`, and its port is made
-    it runs at the destination                                    destination withdraws its `Arrival`
-    it runs at the source again: the migration failed             source withdraws its `Move`
-    it runs on the host of its file; the one that has it is dead  the file's host withdraws its `Move`
+An `Arrival` says that a host is ready for a VM, and a `Move` hands the VM over. The rules are:
+
+- When the VM's port exists on the destination host, that host publishes an `Arrival`. The port gets no
+  traffic yet.
+- When the VM is paused for the switch-over, the source host publishes a `Move`. All hosts then send the VM's
+  traffic to the destination host.
+- If the VM runs on the destination host without having been seen to arrive, that host publishes an `Arrival`
+  without a port. Once the VM no longer runs on the source host, the source host publishes a `Move`, and the
+  destination host creates the port.
+- After the handover, the destination host withdraws its `Arrival`.
+- If the VM runs on the source host again, the migration has failed, and the source host withdraws its `Move`.
+- If the VM's assigned host is dead and the VM runs on the host that the topology file names, the named host
+  withdraws its `Move`.
 """
 
 from __future__ import annotations
@@ -24,7 +31,7 @@ from vswitchctl.topology.queries.current_hosts import whereabouts
 
 
 class GuestState(Enum):
-    """State of a guest on this host."""
+    """The state of a VM or namespace on this host."""
 
     ABSENT = "absent"
     RUNNING = "running"
@@ -35,11 +42,11 @@ class GuestState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Guest:
-    """A VM or namespace of a topology with several hosts, as this host sees it.
+    """A VM or namespace of a multi-host topology, as this host sees it.
 
-    home, base: host and bridge by the file. ported: all of its NICs that this host would have are ports here.
-    moves, arrivals: reports of all hosts on it. domain: as its topology names it.
-    lost: the host that has it does not answer any more.
+    `home`, `base` and `domain` are the host, the bridge and the libvirt domain that the topology file
+    declares. `ported` is true if all NICs of the VM have ports on this host. `moves` and `arrivals` are the
+    migration reports of all hosts about the VM. `lost` is true if the VM's assigned host no longer replies.
     """
 
     topology: str
@@ -55,19 +62,19 @@ class Guest:
 
     @property
     def at(self) -> str:
-        """The host that has it."""
+        """Return the host to which the VM or namespace is currently assigned."""
         return whereabouts(self.moves, self.home, self.base)
 
 
 class DesiredReports(NamedTuple):
-    """All migration reports of a host."""
+    """The `Move` and `Arrival` reports that a host should have in the intent database."""
 
     moves: frozenset[Move]
     arrivals: frozenset[Arrival]
 
 
 def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
-    """The reports that a host should publish."""
+    """Return the migration reports that a host should publish for the given VMs and namespaces."""
     moves, arrivals = set[Move](), set[Arrival]()
     for guest in guests:
         move = _move(host, guest)
@@ -85,42 +92,55 @@ def _move(host: str, guest: Guest) -> Move | None:
     if guest.state is GuestState.UNKNOWN:
         return own_move
     if guest.at == host:
-        waiting = _waiting(host, guest)
-        if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(waiting) == 1:
+        candidates = _waiting(host, guest)
+        if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = 1 + max((move.number for move in guest.moves), default=0)
-            return Move(host, guest.topology, guest.node, number, waiting[0], guest.base)
-        # An older one has no effect any more, but its removal would wake every host during the pause.
+            return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
+        # Keep an obsolete `Move` report while the VM is paused. Deleting the report would wake every host
+        # during the VM's downtime.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
     if own_move is None or _idle(own_move, guest.moves, guest.home):
         return None
-    # All moves of a guest follow from the first, which is that of its file's host.
-    returns = _sent(host, guest) or (guest.lost and host == guest.home)
-    return None if returns and guest.state is GuestState.RUNNING else own_move
+    # All `Move` reports of a VM depend on the first report, which comes from the VM's declared host. That
+    # host can therefore take the VM back from a dead host by withdrawing its own report.
+    takes_back = _sent(host, guest) or (guest.lost and host == guest.home)
+    return None if takes_back and guest.state is GuestState.RUNNING else own_move
 
 
 def _sent(host: str, guest: Guest) -> bool:
-    """Whether its last handover was from this host: if it runs here, that migration has failed."""
-    last = max((move.number for move in guest.moves), default=0)
-    return any(move.host == host and move.to == guest.at and move.number == last for move in guest.moves)
+    """Return whether `host` made the latest handover of the VM.
+
+    If the VM nevertheless runs on `host`, that migration has failed.
+    """
+    last_number = max((move.number for move in guest.moves), default=0)
+    return any(
+        move.host == host and move.to == guest.at and move.number == last_number for move in guest.moves
+    )
 
 
 def _waiting(host: str, guest: Guest) -> list[str]:
-    """Hosts that may take it over. One without a port there may be a copy, as long as this one exists.
+    """Return the hosts to which the VM may be migrating.
 
-    The reports of a dead host stay. So a guest that is shut off is handed over only to a host where it runs,
-    and one that two hosts wait for, once it runs at one of them.
+    A host without a port for the VM may only be running a clone. Such a host counts only after the VM has
+    left the source host.
+
+    The reports of a dead host stay in the database. If the VM is shut off here, or if several hosts expect
+    the VM, a host therefore counts only when the VM runs on it.
     """
     is_absent = guest.state is GuestState.ABSENT
-    others = [
+    arrivals = [
         arrival for arrival in guest.arrivals if arrival.host != host and (arrival.running or not is_absent)
     ]
-    ported = [arrival for arrival in others if arrival.ported]
-    candidates = ported if ported or not is_absent else others
+    with_port = [arrival for arrival in arrivals if arrival.ported]
+    candidates = with_port if with_port or not is_absent else arrivals
     return [arrival.host for arrival in candidates if arrival.running or len(candidates) == 1]
 
 
 def _idle(own_move: Move, moves: Collection[Move], home: str) -> bool:
-    """Whether a move has no effect: without one from the host of its file, the guest is there."""
+    """Return whether a `Move` report has no effect.
+
+    A VM stays assigned to its declared host `home` unless that host has published a `Move` too.
+    """
     return own_move.host != home and not any(move.host == home for move in moves)
 
 

@@ -1,7 +1,7 @@
-"""Timeline of a live migration: its steps and outcome, from the state at the destination host. Pure.
+"""Derive the steps and the outcome of a live migration from the state on the destination host.
 
-As the migration itself (`state_machine.py`), it follows from the observed state: a restarted daemon goes on
-with the record.
+Like the migration itself (see `migration/state_machine.py`), the record depends only on the observed state. A
+restarted daemon can therefore continue an unfinished record.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ WORDS: Mapping[Step, str] = {
 
 
 def comes(guest: Guest, host: str) -> bool:
-    """Whether a guest is on its way to this host."""
+    """Return whether a VM or namespace is migrating to `host`."""
     waiting = any(arrival.host == host for arrival in guest.arrivals)
     return guest.at != host and (
         guest.state is GuestState.COMING or (waiting and guest.state is GuestState.RUNNING)
@@ -50,13 +50,16 @@ def comes(guest: Guest, host: str) -> bool:
 
 
 def handing(guest: Guest) -> Move | None:
-    """The handover to the guest's current host; None where that is its file's."""
+    """Return the handover that assigned a VM to its current host, or None if there is no such handover."""
     valid = [move for move in guest.moves if move.base == guest.base and move.to == guest.at]
     return max(valid, key=lambda move: move.number, default=None)
 
 
 def approached(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
-    """The record with port, handover and start, before connections."""
+    """Return the migration record with the steps reached so far: port created, handed over, running.
+
+    The steps of the connection transfer are added separately.
+    """
     if guest.ported:
         record = done(record, Step.PORT_MADE, ms)
     if guest.at == record.to_host:
@@ -70,7 +73,10 @@ def _runs(guest: Guest) -> bool:
 
 
 def followed(record: MigrationView, guest: Guest | None) -> MigrationView:
-    """The record with its outcome, after that. guest: None where its topology has none any more."""
+    """Return the migration record with its outcome, or the unchanged record if the migration continues.
+
+    `guest` is None if the VM or namespace is no longer in its topology.
+    """
     if guest is None:
         return _ended(record, Outcome.FAILED, "the VM or namespace is no longer in its topology")
     if guest.at == record.to_host:
@@ -95,11 +101,11 @@ def followed(record: MigrationView, guest: Guest | None) -> MigrationView:
 
 
 def done(record: MigrationView, step: Step, ms: int, took: int | None = None) -> MigrationView:
-    """Add a step, once."""
+    """Return the migration record with `step` added, unless the record already contains that step."""
     if record.at(step) is not None:
         return record
     view = StepView(phase=step.phase, step=step, at_ms=ms, took_ms=took, clock=record.to_host)
-    steps = sorted((*record.steps, view), key=lambda one: one.at_ms)
+    steps = sorted((*record.steps, view), key=lambda entry: entry.at_ms)
     return record.model_copy(update={"steps": tuple(steps)})
 
 
@@ -108,7 +114,7 @@ def _ended(record: MigrationView, outcome: Outcome, reason: str) -> MigrationVie
 
 
 def migration_events(former: MigrationView | None, after: MigrationView) -> Iterator[NewEvent]:
-    """Events for what is new in a record."""
+    """Yield an event for each step or failure that a migration record has gained since `former`."""
     fields = {
         "migration": after.id, "domain": after.domain, "from": after.from_host, "to": after.to_host
     }  # fmt: skip

@@ -1,7 +1,7 @@
-"""Virtual machines of topologies with several hosts, as guests of `state_machine.py`. Pure.
+"""Describe the VMs of multi-host topologies as input for `migration/state_machine.py`.
 
-They are listed at each step of a switch-over. So what follows from files alone is kept until those change,
-and VMs that this host has no part in are left out.
+The VMs are listed at each step of a switch-over, so the listing must be fast. The data from a topology file
+is cached until the file changes, and VMs that are irrelevant to this host are skipped.
 """
 
 from __future__ import annotations
@@ -22,11 +22,14 @@ from vswitchctl.topology.queries.current_hosts import bases
 Report = TypeVar("Report", Move, Arrival)
 
 _Key = tuple[str, str]
-"""Topology and node."""
+"""Identifies a VM by its topology name and node name."""
 
 
 class _Declared(NamedTuple):
-    """A VM by its file. home, base: its host and bridge. nics: domain and MAC address of each."""
+    """A VM as the topology file declares it.
+
+    `home` is the VM's host, and `base` is its bridge. `nics` contains (domain, MAC address) for each NIC.
+    """
 
     node: str
     home: str
@@ -36,7 +39,10 @@ class _Declared(NamedTuple):
 
 
 class Machines:
-    """The VMs that a host has or had a part in: by their file, by libvirt, or by a report. For one thread."""
+    """Lists the VMs that are or were relevant to a host. This class is not thread-safe.
+
+    A VM is relevant if its topology file, libvirt or a migration report associates the VM with the host.
+    """
 
     def __init__(self, host: str) -> None:
         self._host = host
@@ -54,9 +60,11 @@ class Machines:
         arrivals: Collection[Arrival],
         coming: Set[_Key],
     ) -> list[Guest]:
-        """documents: as files declare them. desired: the ports of this host; ports: those that are there.
+        """Return the migration state of each VM that is relevant to this host.
 
-        coming: VMs with an open migration to this host.
+        `documents` are the topologies as their files declare them. `desired` are the ports that this host
+        should have, and `ports` are the ports that exist. `coming` contains the VMs with an unfinished
+        migration to this host.
         """
         self._declared = {
             name: self._declared.get(name) or Latest(_declared, layout_parts)
@@ -67,13 +75,13 @@ class Machines:
             return []
         domains = {name: domain for domain in observed.domains for name in (domain.name, domain.uuid)}
         vifs, moves_of, arrivals_of = self._vifs(desired), _by_guest(moves), _by_guest(arrivals)
-        concerned = {
+        relevant = {
             *self._listed,
             *coming,
             *((move.topology, move.node) for move in moves if self._host in (move.host, move.to)),
             *((arrival.topology, arrival.node) for arrival in arrivals if arrival.host == self._host),
         }
-        found = [
+        vms = [
             Guest(
                 name, node, home, base,
                 state=_state(domains.get(domain), observed.silent),
@@ -84,10 +92,10 @@ class Machines:
             )
             for name, declared in self._declared.items()
             for node, home, base, domain, nics in declared(documents[name])
-            if home == self._host or domain in domains or (name, node) in concerned
+            if home == self._host or domain in domains or (name, node) in relevant
         ]  # fmt: skip
-        self._listed = {(guest.topology, guest.node) for guest in found}
-        return found
+        self._listed = {(guest.topology, guest.node) for guest in vms}
+        return vms
 
 
 def _declared(topology: Topology) -> tuple[_Declared, ...]:
@@ -107,14 +115,14 @@ def _vifs(ports: Mapping[PortKey, OvsPortSpec]) -> Mapping[tuple[str, str], Port
 
 
 def _by_guest(reports: Iterable[Report]) -> Mapping[_Key, tuple[Report, ...]]:
-    found = defaultdict[_Key, tuple[Report, ...]](tuple)
+    reports_by_vm = defaultdict[_Key, tuple[Report, ...]](tuple)
     for report in reports:
-        found[report.topology, report.node] += (report,)
-    return found
+        reports_by_vm[report.topology, report.node] += (report,)
+    return reports_by_vm
 
 
 def _state(domain: Domain | None, silent: Collection[str]) -> GuestState:
-    """silent: URIs of libvirt daemons that do not answer."""
+    """Return the migration state of a domain. `silent` contains the URIs of unreachable libvirt daemons."""
     if silent if domain is None else domain.uri in silent:
         return GuestState.UNKNOWN
     if domain is None or not domain.active or domain.starting:
