@@ -1,1 +1,1 @@
-"""Virtual machines of libvirt: inventory, attached NICs, import as a topology."""
+"""List the VMs of libvirt, attach and detach their NICs, and import the VMs as a topology."""

@@ -1,7 +1,7 @@
-"""Join what was imported on several hosts into one topology. Pure.
+"""Merge the topologies that were imported from several hosts into one topology.
 
-Uplinks of several hosts that have a VLAN in common lead to one physical LAN, and a VLAN of it is one network.
-All other networks stay on their host.
+Uplinks of different hosts that have a VLAN in common are assumed to share a physical LAN. Each VLAN of that
+LAN becomes one network. All other networks stay local to their host.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from vswitchctl.vms.import_lans import unused
 
 
 class Joined(NamedTuple):
-    """notes: what was assumed or left out."""
+    """A merged topology, with notes on what the merge has assumed or omitted."""
 
     topology: Topology
     notes: tuple[str, ...]
 
 
 def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> Joined:
-    """One topology of several. parts: host -> what was imported there.
+    """Merge the imported topologies in `parts`, which is keyed by host, into one topology.
 
-    plug: the file has a bridge on each host, linked to the LAN, and the NICs that are on it now. Without, it
-    changes nothing.
+    If `plug` is true, each host on a LAN gets a bridge that is linked to the LAN and to the NICs that use the
+    LAN. If `plug` is false, applying the result changes nothing.
     """
     site = _Site(plug)
     for host, part in parts.items():
@@ -49,7 +49,10 @@ def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) 
 
 @dataclass
 class _PhysicalLan:
-    """interfaces: host -> its device. networks: VLAN tag -> network."""
+    """A physical LAN that the import has found.
+
+    `interfaces` maps each host to its device on the LAN. `networks` maps each VLAN tag to a network name.
+    """
 
     name: str
     interfaces: dict[str, str] = field(default_factory=dict)
@@ -58,7 +61,10 @@ class _PhysicalLan:
 
 @dataclass
 class _Site:
-    """Builder of the topology. on_lan: (host, its network) -> the network of the site."""
+    """Builds the merged topology of all imported hosts.
+
+    `on_lan` maps (host, imported network name) to the name of the shared network in the merged topology.
+    """
 
     plug: bool
     networks: dict[str, Any] = field(default_factory=dict)
@@ -70,13 +76,13 @@ class _Site:
     nics: dict[str, str] = field(default_factory=dict)
 
     def lans_of(self, host: str, part: Topology) -> None:
-        """Find the LAN of each uplink of a host, and the network of each VLAN there."""
+        """Assign each uplink of a host to a physical LAN, and each VLAN of the uplink to a network."""
         for name, node in part.nodes.items():
             if not isinstance(node, Lan) or not isinstance(node.interface, str):
                 continue
             lan = self._lan(host, node.interface, node.trunk.values())
             if lan is None:
-                lan = _PhysicalLan(unused(name, [one.name for one in self.lans]))
+                lan = _PhysicalLan(unused(name, [existing.name for existing in self.lans]))
                 self.lans.append(lan)
             lan.interfaces[host] = node.interface
             for network, tag in node.trunk.items():
@@ -85,13 +91,16 @@ class _Site:
                 self.on_lan[host, network] = lan.networks[tag]
 
     def _lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
-        """The LAN of other hosts with one of these VLANs; of several one by a device of the same name."""
-        found = [
+        """Return a LAN of other hosts that carries any of the VLANs in `tags`, or None.
+
+        If several LANs match, prefer a LAN to which another host connects through a device of the same name.
+        """
+        candidates = [
             lan
             for lan in self.lans
             if host not in lan.interfaces and not lan.networks.keys().isdisjoint(tags)
         ]
-        return min(found, key=lambda lan: interface not in lan.interfaces.values(), default=None)
+        return min(candidates, key=lambda lan: interface not in lan.interfaces.values(), default=None)
 
     def _network(self, wanted: str, tenant: str, host: str) -> str:
         name = (
@@ -101,39 +110,43 @@ class _Site:
         return name
 
     def lan_nodes(self) -> dict[str, Any]:
-        """The LANs, and an uplink for each host where the device has another name."""
-        found: dict[str, Any] = {}
+        """Return the LAN nodes of the merged topology.
+
+        If `plug` is set, also link each host's bridge to its LANs. A host whose device name differs from the
+        most common name gets a separate uplink node.
+        """
+        nodes: dict[str, Any] = {}
         for lan in self.lans:
             devices = list(lan.interfaces.values())
-            usual = max(dict.fromkeys(devices), key=devices.count)
-            found[lan.name] = {
+            common_device = max(dict.fromkeys(devices), key=devices.count)
+            nodes[lan.name] = {
                 "kind": "lan",
-                "interface": usual,
+                "interface": common_device,
                 "trunk": {network: tag for tag, network in sorted(lan.networks.items())},
             }
             if len(lan.interfaces) > 1:
-                where = ", ".join(f"{device} on {host}" for host, device in lan.interfaces.items())
+                device_list = ", ".join(f"{device} on {host}" for host, device in lan.interfaces.items())
                 self.notes.append(
                     "these devices carry some of the same VLANs, so they are imported as one LAN named "
-                    f"'{lan.name}': {where}"
+                    f"'{lan.name}': {device_list}"
                 )
             for host, device in lan.interfaces.items() if self.plug else ():
                 end = lan.name
-                if device != usual:
-                    end = unused(f"{lan.name}-{host}", {*found, *self.nodes})
-                    found[end] = {"kind": "uplink", "interface": device, "lan": lan.name}
+                if device != common_device:
+                    end = unused(f"{lan.name}-{host}", {*nodes, *self.nodes})
+                    nodes[end] = {"kind": "uplink", "interface": device, "lan": lan.name}
                 self.links.append({"ends": [_bridge(host), end]})
-        return found
+        return nodes
 
     def host(self, host: str, part: Topology) -> None:
-        """Add the virtual machines of a host."""
+        """Add the VMs of a host to the merged topology."""
         if self.plug and any(host in lan.interfaces for lan in self.lans):
             self.nodes[_bridge(host)] = {"kind": "bridge", "host": host}
-        bridges = {end: other for link in part.links for end, other in link.ways}
-        local: dict[str, str] = {}
+        bridges = {end: peer for link in part.links for end, peer in link.ways}
+        local_networks: dict[str, str] = {}
         for name, node in part.nodes.items():
             if isinstance(node, Vm):
-                self._vm(host, name, node, part, bridges, local)
+                self._vm(host, name, node, part, bridges, local_networks)
 
     def _vm(
         self,
@@ -144,18 +157,18 @@ class _Site:
         bridges: Mapping[str, str],
         local: dict[str, str],
     ) -> None:
-        known = next((self.nics[mac] for mac in node.interfaces if mac in self.nics), None)
-        if known is not None:
+        existing_vm = next((self.nics[mac] for mac in node.interfaces if mac in self.nics), None)
+        if existing_vm is not None:
             self.notes.append(
-                f"VM '{node.domain}' on host {host} was not imported, because VM '{known}' has the same "
-                "MAC address"
+                f"VM '{node.domain}' on host {host} was not imported, because VM '{existing_vm}' has the "
+                "same MAC address"
             )
             return
         key = name if name not in self.nodes else unused(f"{name}-{host}", self.nodes)
         interfaces: dict[str, Any] = {}
         for mac, interface in node.interfaces.items():
             self.nics[mac] = key
-            network, said = self.on_lan.get((host, interface.network)), interface.description
+            network, note = self.on_lan.get((host, interface.network)), interface.description
             bridge = bridges.get(f"{name}:{mac}", "")
             if network is None:
                 tenant = part.networks[interface.network].tenant
@@ -164,12 +177,12 @@ class _Site:
                 network = local[interface.network]
             elif self.plug:
                 self.links.append({"ends": [f"{key}:{mac}", _bridge(host)]})
-                bridge = said = ""
-            said = f"this NIC is attached to bridge '{bridge}' on host {host}" if bridge else said
+                bridge = note = ""
+            note = f"this NIC is attached to bridge '{bridge}' on host {host}" if bridge else note
             interfaces[mac] = {
                 **interface.model_dump(mode="json", exclude_defaults=True),
                 "network": network,
-                "description": said,
+                "description": note,
             }
         self.nodes[key] = {
             **node.model_dump(mode="json", exclude_defaults=True),
@@ -180,6 +193,6 @@ class _Site:
 
 
 def _bridge(host: str) -> str:
-    """The bridge of a host: a device's name."""
+    """Return a name for a host's bridge that fits the length limit of Linux device names."""
     name = f"br-{host}"
     return name if len(name) <= IFNAME_MAX else device_name("", host, "bridge")

@@ -1,4 +1,4 @@
-"""Physical LANs behind the Linux bridges of an imported host: devices with VLANs in these. Pure."""
+"""Find the physical LANs of an imported host from the VLAN devices in its Linux bridges."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.topology import Lan, LinuxBridge, Topology
 
 NAME_MAX = 63
-"""The longest name of an entity: model.topology.Name."""
+"""The maximum length of a name in a topology (see `Name` in `model/document/value_types.py`)."""
 
 
 def with_lans(topology: Topology, uses: Mapping[str, DeviceUse]) -> Topology:
-    """The topology with a node of kind 'lan' for each device with VLANs that are ports of its Linux bridges.
+    """Return the topology with a LAN node for each device that has VLAN devices in imported bridges.
 
-    uses: of all devices of the host. The nodes are linked to nothing, so they change nothing.
+    `uses` describes how each device of the host is used. The new nodes have no links, so applying them
+    changes nothing.
     """
     networks = {name: node.network for name, node in topology.nodes.items() if isinstance(node, LinuxBridge)}
     nodes = dict(topology.nodes)
@@ -32,7 +33,10 @@ def with_lans(topology: Topology, uses: Mapping[str, DeviceUse]) -> Topology:
 
 
 def lan_node(device: str, trunk: Mapping[str, int], bridges: Sequence[str]) -> Lan:
-    """The physical LAN behind a device. bridges: those of the host that lead there."""
+    """Build the node for the physical LAN behind a device.
+
+    `bridges` are the host's existing bridges that connect to the LAN.
+    """
     text = (
         f"the host already reaches this LAN through existing bridges ({', '.join(bridges)}). If you add a "
         "bridge, link it either to this LAN or to the existing bridges, but not to both"
@@ -41,9 +45,9 @@ def lan_node(device: str, trunk: Mapping[str, int], bridges: Sequence[str]) -> L
 
 
 def unused(name: str, taken: Collection[str]) -> str:
-    """This name, or with a number where it is taken."""
-    wanted, number = name[:NAME_MAX], 2
-    while wanted in taken:
-        wanted = f"{name[: NAME_MAX - 6]}-{number}"
+    """Return `name`, shortened to the maximum length, with a numeric suffix if the name is taken."""
+    candidate, number = name[:NAME_MAX], 2
+    while candidate in taken:
+        candidate = f"{name[: NAME_MAX - 6]}-{number}"
         number += 1
-    return wanted
+    return candidate

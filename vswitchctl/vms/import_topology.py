@@ -1,7 +1,8 @@
-"""Import running virtual machines and Linux bridges as a topology; its plan has no changes. Pure.
+"""Import the existing VMs and Linux bridges of a host as a topology that changes nothing if applied.
 
-Foreign Linux bridges become external nodes, and NICs are linked to the bridge that they are in. A NIC on a
-foreign Open vSwitch bridge is declared without a link: a link to an owned bridge would adopt it.
+Each Linux bridge that vswitchctl does not manage becomes an external node, and is linked to its NICs. A NIC
+on an unmanaged Open vSwitch bridge is declared without a link, because a link to a managed bridge would move
+the NIC there.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.vms.import_lans import lan_node
 
 LOOSE, BYPASSING = "unplugged", "bypass"
-"""Networks for NICs without one: those that can be linked, and those that bypass the switch."""
+"""The names of the placeholder networks for unplugged NICs and for NICs that bypass the switch."""
 
 
 def discover(
@@ -32,18 +33,24 @@ def discover(
     name: str,
     tenant: str,
 ) -> Topology:
-    """taken: NICs that topologies declare already, which are left out. tenant: the owner of everything."""
+    """Build a topology from the VMs and bridges that exist on this host.
+
+    The NICs in `taken` are skipped, because other topologies already declare them. All imported networks and
+    VMs belong to `tenant`.
+    """
     draft = _Draft(tenant, domains, netlink, ovs)
     names = Counter(domain.name for domain in domains.domains)
-    own = {network.bridge for network in domains.networks if is_ours(network.uuid)}
-    for bridge in sorted(netlink.foreign_bridges - own):
+    own_bridges = {network.bridge for network in domains.networks if is_ours(network.uuid)}
+    for bridge in sorted(netlink.foreign_bridges - own_bridges):
         draft.linux_bridge(bridge)
     for domain in domains.domains:
         key = domain.name if names[domain.name] == 1 and _is_plain(domain.name) else domain.uuid
-        known = {domain.name, domain.uuid}
-        left = [nic for nic in domain.interfaces if not any(VifKey(one, nic.mac) in taken for one in known)]
-        if left or not domain.interfaces:
-            draft.vm(domain, key, left)
+        aliases = {domain.name, domain.uuid}
+        nics = [
+            nic for nic in domain.interfaces if not any(VifKey(alias, nic.mac) in taken for alias in aliases)
+        ]
+        if nics or not domain.interfaces:
+            draft.vm(domain, key, nics)
     draft.physical_lans()
     return Topology.model_validate(
         {
@@ -57,13 +64,13 @@ def discover(
 
 
 def _is_plain(name: str) -> bool:
-    """Whether it is valid as `domain` in a topology: see model.topology.DomainName."""
+    """Return whether a domain name is a valid value for the `domain` key of a topology (`DomainName`)."""
     return name.isprintable() and name == name.strip() and "/" not in name
 
 
 @dataclass
 class _Draft:
-    """Builder of a topology document."""
+    """Collects the networks, nodes and links of an imported topology."""
 
     tenant: str
     domains: ObservedDomains
@@ -75,16 +82,16 @@ class _Draft:
     network_of: dict[str, str] = field(default_factory=dict)
     macs: set[tuple[str, str]] = field(default_factory=set)
     vlans: dict[str, dict[str, int]] = field(default_factory=dict)
-    """Open vSwitch bridge -> networks of its NICs with a VLAN tag."""
+    """Maps each Open vSwitch bridge to the networks of its VLAN-tagged NICs, each with its VLAN tag."""
 
     def linux_bridge(self, bridge: str) -> None:
         """Add a bridge as a node with a network, unless its name is invalid in a topology."""
         if node_name(bridge) != bridge:
             return
-        of_libvirt = next((one for one in self.domains.networks if one.bridge == bridge), None)
-        network = self._network(of_libvirt.name if of_libvirt is not None else bridge)
-        if of_libvirt is not None and of_libvirt.subnets:
-            self.networks[network]["subnets"] = list(of_libvirt.subnets)
+        libvirt_network = next((net for net in self.domains.networks if net.bridge == bridge), None)
+        network = self._network(libvirt_network.name if libvirt_network is not None else bridge)
+        if libvirt_network is not None and libvirt_network.subnets:
+            self.networks[network]["subnets"] = list(libvirt_network.subnets)
         self.network_of[bridge] = network
         self.nodes[bridge] = {"kind": "linux-bridge", "network": network, "external": True}
 
@@ -94,7 +101,7 @@ class _Draft:
         return name
 
     def _shared(self, name: str) -> str:
-        """A network that several NICs share, created for the first."""
+        """Return the name of a network that several NICs share. Create the network on first use."""
         if name not in self.network_of:
             self.network_of[name] = self._network(name)
         return self.network_of[name]
@@ -104,7 +111,7 @@ class _Draft:
         interfaces: dict[str, Any] = {}
         remarks = [domain.problem] if domain.problem else []
         for nic in nics:
-            network, bridge, said = self._place(nic)
+            network, bridge, extra_keys = self._place(nic)
             if int(nic.mac[:2], 16) & 1 or nic.mac in interfaces or (network, nic.mac) in self.macs:
                 remarks.append(
                     f"NIC {nic.mac} was not imported, because its MAC address is a multicast address or "
@@ -112,7 +119,7 @@ class _Draft:
                 )
                 continue
             self.macs.add((network, nic.mac))
-            interfaces[nic.mac] = {"network": network, **said}
+            interfaces[nic.mac] = {"network": network, **extra_keys}
             if bridge:
                 self.links.append({"ends": [f"{name}:{nic.mac}", bridge]})
         self.nodes[name] = {
@@ -124,36 +131,37 @@ class _Draft:
         }
 
     def _place(self, nic: DomainInterface) -> tuple[str, str, dict[str, Any]]:
-        """(network, Linux bridge to link it to or '', further keys of its interface)."""
+        """Return a NIC's network, its Linux bridge ('' for none), and additional keys for its interface."""
         if nic.type not in PLUGGABLE:
-            said = {"bypass": True, "description": f"a NIC of type '{nic.type}' bypasses the switch"}
-            return self._shared(BYPASSING), "", said
-        switched, _, settings = self.ovs.foreign_ports.get(nic.device or "", "").partition(" ")
-        # The current bridge counts; the XML only for a NIC without a device.
+            extra_keys = {"bypass": True, "description": f"a NIC of type '{nic.type}' bypasses the switch"}
+            return self._shared(BYPASSING), "", extra_keys
+        ovs_bridge, _, settings = self.ovs.foreign_ports.get(nic.device or "", "").partition(" ")
+        # Prefer the bridge that the NIC is attached to now. Use the domain XML only if the NIC has no TAP
+        # device.
         bridge = self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._declared(nic)
-        if not switched and bridge in self.nodes:
+        if not ovs_bridge and bridge in self.nodes:
             return self.network_of[bridge], bridge, {}
-        where = switched or bridge
-        if where:
+        current = ovs_bridge or bridge
+        if current:
             text = (
-                f"this NIC is currently attached to bridge '{where}'. To let vswitchctl manage the NIC, add "
-                "a link from the NIC to a bridge of this topology"
+                f"this NIC is currently attached to bridge '{current}'. To let vswitchctl manage the NIC, "
+                "add a link from the NIC to a bridge of this topology"
             )
             tag = re.search(r"\btag=(\d+)", settings)
-            network = self._shared(f"{where}-{tag[1]}" if tag else where)
+            network = self._shared(f"{current}-{tag[1]}" if tag else current)
             if tag:
-                self.vlans.setdefault(where, {})[network] = int(tag[1])
+                self.vlans.setdefault(current, {})[network] = int(tag[1])
             return network, "", {"description": text}
         return self._shared(LOOSE), "", {}
 
     def physical_lans(self) -> None:
-        """Add what is behind the one port of an Open vSwitch bridge that is a device with all VLANs."""
+        """Add a LAN node for each Open vSwitch bridge that has tagged NICs and exactly one trunk uplink."""
         for bridge, trunk in self.vlans.items():
             uplinks = [
                 port
-                for port, where in self.ovs.foreign_ports.items()
-                if where.partition(" ")[0] == bridge != port
-                and "tag=" not in where
+                for port, attachment in self.ovs.foreign_ports.items()
+                if attachment.partition(" ")[0] == bridge != port
+                and "tag=" not in attachment
                 and port in self.netlink.devices
                 and port not in self.netlink.taps
             ]
@@ -161,8 +169,8 @@ class _Draft:
                 self.nodes[_unused(f"lan-{uplinks[0]}", self.nodes)] = lan_node(uplinks[0], trunk, [bridge])
 
     def _declared(self, nic: DomainInterface) -> str:
-        """The bridge in the XML, named directly or by the network."""
-        networks = (one.bridge for one in self.domains.networks if one.name == nic.source)
+        """Return the bridge that a NIC's XML names, either directly or through a libvirt network."""
+        networks = (network.bridge for network in self.domains.networks if network.name == nic.source)
         by_network = next(networks, "") if nic.type == "network" else ""
         return nic.bridge or by_network
 

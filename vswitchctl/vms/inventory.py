@@ -1,4 +1,4 @@
-"""Inventory of virtual machines: domains, NICs, libvirt's networks, and their declarations in topologies."""
+"""List the domains, NICs and networks of libvirt, and match them with the topologies."""
 
 from __future__ import annotations
 
@@ -47,38 +47,43 @@ AUTOSTART_TIMEOUT = scaled(1.0)
 
 
 class VmService:
-    """The API's operations on virtual machines: list, import, attach and detach NICs. Thread-safe."""
+    """A thread-safe service that lists and imports VMs, and attaches and detaches their NICs."""
 
     def __init__(self, store: Database, loop: LoopHandle) -> None:
         self._store = store
         self._loop = loop
 
     def vms(self) -> tuple[VmView, ...]:
-        """Every domain of libvirt's with its NICs, and those of topologies that are not defined yet."""
+        """Return all libvirt domains with their NICs, and the declared VMs that libvirt does not have yet."""
         self.libvirt().refresh()
-        look = self._look()
+        snapshot = self._look()
         addresses = self.libvirt().addresses()
         states = Statuses(self._loop.snapshot().last_pass)
-        found = [look.vm(domain, states, addresses) for domain in look.domains.domains]
-        return tuple(sorted((*found, *look.undefined(states)), key=lambda view: (view.domain, view.uuid)))
+        views = [snapshot.vm(domain, states, addresses) for domain in snapshot.domains.domains]
+        return tuple(sorted((*views, *snapshot.undefined(states)), key=lambda view: (view.domain, view.uuid)))
 
     def networks(self) -> tuple[LibvirtNetworkView, ...]:
-        """libvirt's networks, and foreign Linux bridges."""
+        """Return the libvirt networks and the Linux bridges that vswitchctl does not manage."""
         self.libvirt().refresh()
         return tuple(self._look().networks())
 
     def discover(self, name: str, tenant: str) -> Topology:
-        """What runs now and no topology declares, as a topology with an empty plan."""
-        look = self._look()
+        """Import the VMs that no topology declares as a new topology that changes nothing if applied."""
+        snapshot = self._look()
         taken = {
-            VifKey(key.domain, nic_of(key.mac)) for key in look.declared if key.domain in look.facts.domains
+            VifKey(key.domain, nic_of(key.mac))
+            for key in snapshot.declared
+            if key.domain in snapshot.facts.domains
         }
-        found = discover(look.domains, look.netlink, look.ovs, taken, name=name, tenant=tenant)
-        others = [device for device, owner in look.netlink.devices.items() if owner is None]
-        return with_lans(found, self._loop.netlink.uses(others))
+        topology = discover(snapshot.domains, snapshot.netlink, snapshot.ovs, taken, name=name, tenant=tenant)
+        foreign_devices = [device for device, owner in snapshot.netlink.devices.items() if owner is None]
+        return with_lans(topology, self._loop.netlink.uses(foreign_devices))
 
     def attach(self, domain: str, request: NicRequest) -> None:
-        """Attach a NIC to a domain, by its name or UUID. Raises NotFound, UserError, Unreachable."""
+        """Attach a NIC to the domain with the given name or UUID.
+
+        Raise NotFound or UserError for an invalid request, and Unreachable if libvirt does not reply.
+        """
         with self._loop.paused():
             checksums = self._loop.preview.system_datapath(self._loop.ovs.read())
         mtu = self._carried(domain, request.mac)
@@ -87,23 +92,29 @@ class VmService:
         )
 
     def _carried(self, domain: str, mac: str) -> int:
-        """The MTU of a NIC's network if a topology declares the NIC, else libvirt's default."""
-        known = ({one.name, one.uuid} for one in self.libvirt().read().domains)
-        names = next((names for names in known if domain in names), {domain})
+        """Return the MTU of a NIC's network, or libvirt's default MTU if no topology declares the NIC."""
+        aliases = ({vm.name, vm.uuid} for vm in self.libvirt().read().domains)
+        names = next((names for names in aliases if domain in names), {domain})
         for stored in self._store.read().values():
             for node in stored.topology.nodes.values():
                 if isinstance(node, Vm) and node.domain in names and mac in node.nics:
-                    carried = network_mtus(stored.topology)
-                    found = (one for name, one in node.interfaces.items() if nic_of(name) == mac)
-                    return max(carried[interface.network] for interface in found)
+                    mtus = network_mtus(stored.topology)
+                    interfaces = (spec for name, spec in node.interfaces.items() if nic_of(name) == mac)
+                    return max(mtus[interface.network] for interface in interfaces)
         return DEFAULT_MTU
 
     def detach(self, domain: str, mac: str, *, config: bool) -> None:
-        """Ask a domain's guest to let go of a NIC. Raises NotFound, UserError, Unreachable."""
+        """Ask the operating system of a VM to release a NIC.
+
+        Raise NotFound or UserError for an invalid request, and Unreachable if libvirt does not reply.
+        """
         self.libvirt().detach(domain, mac, config=config)
 
     def findings(self) -> Iterator[FindingView]:
-        """Declared virtual machines that differ from libvirt's, for `doctor`. Raises RetryableError."""
+        """Return the `doctor` results for the differences between the declared VMs and libvirt's domains.
+
+        Raise RetryableError if the state of the host cannot be read at the moment.
+        """
         intent = {
             name: stored
             for name, stored in self._store.read().items()
@@ -119,15 +130,16 @@ class VmService:
             ovs = self._loop.ovs.read()
             netlink = self._loop.preview.read_netlink(ovs)
             vms = self._loop.preview.facts(ovs, netlink).vms
-        ours = {name for name, owner in netlink.devices.items() if owner is not None}
-        found = findings(intent, self._loop.host, vms, learned(ours))
-        self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)  # `virsh autostart` causes no event.
+        own_devices = {name for name, owner in netlink.devices.items() if owner is not None}
+        vm_findings = findings(intent, self._loop.host, vms, learned(own_devices))
+        # Read the domains again, because libvirt sends no event for `virsh autostart`.
+        self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
         host, domains = self._loop.host, self.libvirt().read()
         unprotected = autostart_findings(intent, domains, missing_hooks())
-        return chain(found, member_findings(intent, host, domains), unprotected)
+        return chain(vm_findings, member_findings(intent, host, domains), unprotected)
 
     def libvirt(self) -> LibvirtDriver:
-        """The libvirt driver. Raises UserError where no URI is configured."""
+        """Return the libvirt driver. Raise UserError if no libvirt URI is configured."""
         if self._loop.domains is None:
             raise UserError(
                 "the daemon has no libvirt connection configured",
@@ -149,7 +161,7 @@ class VmService:
 
 @dataclass(frozen=True, slots=True)
 class _Declared:
-    """An interface of a topology."""
+    """A VM interface as a topology declares it."""
 
     topology: str
     end: str
@@ -157,7 +169,7 @@ class _Declared:
 
 
 class _Look:
-    """A snapshot of domains, devices, switch and topologies."""
+    """A snapshot of this host's domains, network devices, Open vSwitch state and topologies."""
 
     def __init__(
         self, domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs, intent: Intent
@@ -180,34 +192,34 @@ class _Look:
             for node_name, node in stored.topology.nodes.items()
             if isinstance(node, LinuxBridge)
         }
-        own = (
+        own_networks = (
             (name, network) for name, stored in intent.items() for network in libvirt_names(stored.declared)
         )
-        self._topologies |= {network_bridge(*names): names[0] for names in own}
+        self._topologies |= {network_bridge(*names): names[0] for names in own_networks}
         self._refused = [
-            (node.domain, Owner(name, entity), why)
+            (node.domain, Owner(name, entity), reason)
             for name, stored in sorted(intent.items())
-            for entity, why in stored.refused.items()
+            for entity, reason in stored.refused.items()
             for node in (stored.topology.nodes.get(entity.removeprefix("nodes/")),)
             if isinstance(node, Vm)
         ]
 
     def _declaration(self, domain: Domain, mac: str) -> _Declared | None:
-        """The declaration of a NIC by its domain's UUID, or by its name if that is unique."""
-        found = self.declared.get(VifKey(domain.uuid, mac))
-        if found is None and self._names[domain.name] == 1:
-            found = self.declared.get(VifKey(domain.name, mac))
-        return found
+        """Find a NIC's declaration by its domain's UUID, or by the domain's name if the name is unique."""
+        declared = self.declared.get(VifKey(domain.uuid, mac))
+        if declared is None and self._names[domain.name] == 1:
+            declared = self.declared.get(VifKey(domain.name, mac))
+        return declared
 
     def vm(self, domain: Domain, states: Statuses, addresses: Mapping[VifKey, Addresses]) -> VmView:
         nics = [
             self._nic(domain, interface, states, addresses.get(VifKey(domain.uuid, interface.mac)))
             for interface in domain.interfaces
         ]
-        there = {interface.mac for interface in domain.interfaces}
+        present_macs = {interface.mac for interface in domain.interfaces}
         for key, declared in self.declared.items():
             by_name = key.domain == domain.name and self._names[domain.name] == 1
-            if key.mac not in there and (by_name or key.domain == domain.uuid):
+            if key.mac not in present_macs and (by_name or key.domain == domain.uuid):
                 nics.append(_absent(key.mac, declared, states))
         return VmView(
             domain=domain.name,
@@ -219,7 +231,7 @@ class _Look:
         )
 
     def undefined(self, states: Statuses) -> Iterator[VmView]:
-        """Domains that are declared in topologies, but not defined in libvirt."""
+        """Yield the VMs that a topology declares but that are not defined in libvirt."""
         absent: dict[str, list[NicView]] = {}
         for key, declared in self.declared.items():
             if key.domain not in self.facts.domains:
@@ -248,44 +260,44 @@ class _Look:
         return self._refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
 
     def _refusal(self, view: NicView, domain: Domain) -> NicView:
-        """With the reason where the NIC names a network that it cannot join."""
-        for uuid, owner, why in self._refused:
-            if uuid == domain.uuid and view.mac in why:
-                said = {"topology": owner.topology, "entity": owner.entity, "reason": why}
-                return view.model_copy(update={**said, "status": Status.PENDING})
+        """Return the view of a NIC, with the reason added if the NIC was not allowed to join its network."""
+        for uuid, owner, reason in self._refused:
+            if uuid == domain.uuid and view.mac in reason:
+                fields = {"topology": owner.topology, "entity": owner.entity, "reason": reason}
+                return view.model_copy(update={**fields, "status": Status.PENDING})
         return view
 
     def _bridge(self, device: str) -> str:
-        """The bridge that a device is a port of, '' for none."""
+        """Return the name of the bridge that has the device as a port, or '' if there is no such bridge."""
         if not device:
             return ""
-        marked = self.netlink.owned.taps.get(device)
-        owner = None if marked is None else marked.owner
+        tap = self.netlink.owned.taps.get(device)
+        owner = None if tap is None else tap.owner
         ports = self.ovs.owned.ports.items()
-        ours = next((key.bridge for key, port in ports if key.name == device or port.owner == owner), "")
-        theirs = self.ovs.foreign_ports.get(device, "").partition(" ")[0]
-        return ours or theirs or self.netlink.taps.get(device, "")
+        managed = next((key.bridge for key, port in ports if key.name == device or port.owner == owner), "")
+        foreign = self.ovs.foreign_ports.get(device, "").partition(" ")[0]
+        return managed or foreign or self.netlink.taps.get(device, "")
 
     def networks(self) -> Iterator[LibvirtNetworkView]:
-        """libvirt's networks, then other foreign Linux bridges."""
+        """Yield the libvirt networks, and then the other Linux bridges that vswitchctl does not manage."""
         for network in self.domains.networks:
             yield self._network(network)
-        known = {network.bridge for network in self.domains.networks}
-        for bridge in sorted(self.netlink.foreign_bridges - known):
+        libvirt_bridges = {network.bridge for network in self.domains.networks}
+        for bridge in sorted(self.netlink.foreign_bridges - libvirt_bridges):
             topology = self._topologies.get(bridge, "")
             yield LibvirtNetworkView(name=bridge, bridge=bridge, kind="linux-bridge", topology=topology)
 
     def _network(self, network: LibvirtNetwork) -> LibvirtNetworkView:
-        switched = network.virtualport == "openvswitch"
+        uses_ovs = network.virtualport == "openvswitch"
         return LibvirtNetworkView(
             name=network.name,
             uri=network.uri,
             active=network.active,
             forward=network.forward,
             bridge=network.bridge,
-            kind="" if not network.bridge else "openvswitch" if switched else "linux-bridge",
+            kind="" if not network.bridge else "openvswitch" if uses_ovs else "linux-bridge",
             portgroups=network.portgroups,
-            topology="" if switched else self._topologies.get(network.bridge, ""),
+            topology="" if uses_ovs else self._topologies.get(network.bridge, ""),
             problem=network.problem,
         )
 
@@ -293,7 +305,7 @@ class _Look:
 def _declared_nic(view: NicView, declared: _Declared, states: Statuses) -> NicView:
     entity = f"interfaces/{declared.end}"
     status, reason = states.of(Owner(declared.topology, entity))
-    said: dict[str, object] = {
+    fields: dict[str, object] = {
         "topology": declared.topology,
         "entity": entity,
         "network": declared.interface.network,
@@ -301,8 +313,8 @@ def _declared_nic(view: NicView, declared: _Declared, states: Statuses) -> NicVi
         "reason": reason,
     }
     if declared.interface.ip:
-        said |= {"addresses": declared.interface.ip, "addresses_from": "topology"}
-    return view.model_copy(update=said)
+        fields |= {"addresses": declared.interface.ip, "addresses_from": "topology"}
+    return view.model_copy(update=fields)
 
 
 def _absent(mac: str, declared: _Declared, states: Statuses) -> NicView:
