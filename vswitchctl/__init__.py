@@ -1,3 +1,3 @@
-"""vswitchctl: declare a virtual network as a graph; see docs/design/ for the layers."""
+"""vswitchctl builds a virtual network from a declared graph. docs/design/ describes the architecture."""
 
 __version__ = "0.5.0"

@@ -1,6 +1,7 @@
-"""The settings in /etc/vswitchctl/vswitchctl.conf, which the daemon and all commands read.
+"""Read the settings in /etc/vswitchctl/vswitchctl.conf, which the daemon and all commands use.
 
-Each becomes an environment variable where that is not set, and so reaches child processes, too.
+Each setting becomes an environment variable, unless that variable is already set. Child processes therefore
+inherit the settings.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from vswitchctl.errors import UserError
 FILE: Final = "/etc/vswitchctl/vswitchctl.conf"
 
 VARIABLE: Final = "VSWITCHCTL_CONFIG"
-"""Environment variable with the path of another file; an empty one means no file."""
+"""This environment variable names another configuration file. An empty value disables the file."""
 
 PREFIX: Final = "VSWITCHCTL_"
 
 CLIENT: Final = ("url", "token_file", "ca_file")
-"""Settings of the commands alone: options that have an environment variable."""
+"""These settings are command-line options with an environment variable. The daemon does not use them."""
 
 _LINE: Final = re.compile(r"(?:export\s+)?(?P<name>[\w-]+)\s*=\s*(?P<value>.*)", re.ASCII)
 _QUOTED: Final = re.compile(r"""(["'])(?P<text>.*)\1\s*(?:#.*)?""")
@@ -29,13 +30,13 @@ _COMMENT: Final = re.compile(r"(?:^|\s+)#.*")
 
 
 def path() -> Path | None:
-    """The path of the file, which may not exist; None where there is to be none."""
+    """Return the path of the configuration file, or None if it is disabled. The file need not exist."""
     name = os.environ.get(VARIABLE, FILE)
     return Path(name) if name else None
 
 
 def read() -> dict[str, str]:
-    """Names of settings, in small letters, and their values. Raises UserError."""
+    """Return the values of the settings by their lowercase names. Raise UserError if the file is invalid."""
     file = path()
     try:
         text = "" if file is None else file.read_text(encoding="utf-8-sig")
@@ -69,19 +70,19 @@ def read() -> dict[str, str]:
 
 
 def load(environment: MutableMapping[str, str]) -> None:
-    """Set the environment variables of the settings in the file, but for those that are set."""
+    """Copy the settings of the file into the environment, without overwriting existing variables."""
     for name, value in read().items():
         environment.setdefault(f"{PREFIX}{name.upper()}", value)
 
 
 def replaced(environment: Mapping[str, str], names: Iterable[str]) -> list[str]:
-    """Settings with another value in the environment than in the file. Raises UserError."""
+    """Return the settings whose value in the environment differs from their value in the file."""
     given, file = ((name, environment.get(f"{PREFIX}{name.upper()}")) for name in names), read()
     return [name for name, value in given if value and value != file.get(name)]
 
 
 def check_names(settings: Collection[str]) -> None:
-    """Raises UserError where the file has a name that is none of the settings."""
+    """Raise UserError if the configuration file contains an unknown setting."""
     known = (*settings, *CLIENT)
     for name in read():
         if name not in known:

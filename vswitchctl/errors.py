@@ -1,17 +1,8 @@
-"""The errors of vswitchctl. Whether trying again can help is a property of the class.
+"""The errors of vswitchctl. The class of an error says whether a retry can succeed.
 
-VswitchctlError
- ├─ UserError            the person can fix it; one line says what to do
- │   ├─ InvalidTopology  a document with findings; nothing of it was applied
- │   ├─ Conflict         the device or name belongs to another topology, or is foreign
- │   │   └─ Outdated     its generation changed since the caller read it
- │   ├─ NotFound         no such topology, bridge, operation, ...
- │   ├─ Forbidden        the caller's role, or tenant, does not go so far
- │   └─ Aborted          a person ended it before it was done
- ├─ RetryableError       the outside is not ready; the reconcile loop backs off and tries again
- │   ├─ Unreachable      a daemon, socket or database does not answer
- │   └─ ApplyError       the kernel, OVSDB or a switch refused one change
- └─ InternalError        a bug of ours: the encoder was asked for a flow its table does not allow, ...
+- The user can correct the cause of a `UserError`.
+- After a `RetryableError`, the reconcile loop waits and tries again.
+- An `InternalError` is a defect in vswitchctl.
 """
 
 from __future__ import annotations
@@ -35,7 +26,7 @@ __all__ = [
 
 
 class VswitchctlError(Exception):
-    """Base of the tree. `message` says what and why, `remedy` what to do about it."""
+    """The base class of all errors. `message` says what failed and why, and `remedy` says what to do."""
 
     retryable: ClassVar[bool] = False
 
@@ -49,11 +40,11 @@ class VswitchctlError(Exception):
 
 
 class UserError(VswitchctlError):
-    """Something the person asked for cannot be done as asked."""
+    """The request cannot be carried out, and the user must change the request or the system."""
 
 
 class InvalidTopology(UserError):
-    """A topology document has errors. `findings` holds every one of them."""
+    """A topology document has errors. `findings` lists all errors and warnings."""
 
     def __init__(self, findings: tuple[object, ...]) -> None:
         lines = "\n".join(str(f) for f in findings)
@@ -62,23 +53,23 @@ class InvalidTopology(UserError):
 
 
 class Conflict(UserError):
-    """A device, name or number is taken by another topology, or is foreign."""
+    """A device, name or number already belongs to another topology or to another program."""
 
 
 class Outdated(Conflict):
-    """The topology is at another generation than the one that the change was made for."""
+    """The topology has changed since the caller read it."""
 
 
 class NotFound(UserError):
-    """The named thing does not exist."""
+    """The requested object does not exist."""
 
 
 class Forbidden(UserError):
-    """The caller's role or tenant does not permit this."""
+    """The caller's role or tenant does not permit the request."""
 
 
 class Aborted(UserError):
-    """A person ended it before it was done; everything is as it was."""
+    """The user cancelled the operation before it finished, and nothing has changed."""
 
 
 class RetryableError(VswitchctlError):
@@ -88,7 +79,7 @@ class RetryableError(VswitchctlError):
 
 
 class Unreachable(RetryableError):
-    """A process, socket or database does not answer."""
+    """A process, socket or database does not reply."""
 
 
 class ApplyError(RetryableError):
@@ -96,4 +87,4 @@ class ApplyError(RetryableError):
 
 
 class InternalError(VswitchctlError):
-    """A defect of vswitchctl itself; never caused by input alone."""
+    """A defect in vswitchctl caused the error. Invalid input alone never raises this error."""

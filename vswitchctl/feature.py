@@ -1,22 +1,11 @@
-"""The interface between the engines and the network features.
+"""The interface between the network features and the engines, such as the validator and the compiler.
 
-A feature is a folder in `vswitchctl/features/`. The feature takes part in the work of an engine by having a
-file with the name that the engine reserves. That file defines `HOOKS`, an instance of the engine's subclass
-of `Hooks`. A feature has only the files that it needs, and is not registered anywhere else.
-
-| File       | Purpose                                | Class of `HOOKS`                       |
-| ---------- | -------------------------------------- | -------------------------------------- |
-| checks.py  | Validate the topology file.            | topology/checks/feature_hooks.py       |
-| compile.py | Calculate the desired state of a host. | compiler/feature_hooks.py              |
-| plan.py    | Refuse a change, or warn about it.     | planning/feature_hooks.py              |
-| runtime.py | Do background work in the daemon.      | reconcile/feature_hooks.py             |
-| health.py  | Observe whether the feature works.     | diagnostics/health/feature_hooks.py    |
-| doctor.py  | Check the configuration of a host.     | diagnostics/doctor/feature_hooks.py    |
-| trace.py   | Explain the path of a packet.          | diagnostics/tracing/feature_hooks.py   |
-| metrics.py | Supply gauges and counters.            | diagnostics/telemetry/feature_hooks.py |
+A feature is a folder in `vswitchctl/features/`. Each engine reserves a file name, such as `checks.py` or
+`compile.py`. A feature's file with that name defines `HOOKS`, an instance of the engine's subclass of
+`Hooks`. A feature has only the files that it needs, and is not registered anywhere else.
 
 An engine imports these files only when it first needs them. For example, `vswitchctl validate` does not
-import `runtime.py` and its drivers. docs/design/features.md explains the design.
+import `runtime.py` and its drivers. docs/design/features.md lists the reserved file names.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ _BROADCAST = b"\xff" * 6
 _ETH_TYPE_RARP = 0x8035
 
 _HOP_LIMIT, _ND_HOP_LIMIT = 64, 255
-"""The default of RFC 1700, and the value that RFC 4861 requires for neighbour discovery."""
+"""RFC 1700 recommends the default hop limit. RFC 4861 requires 255 for neighbour discovery."""
 
 _DONT_FRAGMENT = 2
 

@@ -1,4 +1,4 @@
-"""The daemon's log: lines for people, or one JSON object a line that says what it is about."""
+"""Format the daemon's log as plain text, or as one JSON object for each line."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.state.resources import Owner
 
 ABOUT: Final = ("topology", "entity", "bridge", "operation")
-"""Keys of `extra=` that name what a record is about."""
+"""A log call can pass these keys in `extra=` to name the objects that the message concerns."""
 
 TEXT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
@@ -30,7 +30,7 @@ class TextLines(logging.Formatter):
 
 
 class JsonLines(logging.Formatter):
-    """time (RFC 3339, UTC), level, logger, message, what it is about where known; a traceback as one text."""
+    """Writes each log record as a JSON object, with its time in UTC in the format of RFC 3339."""
 
     def format(self, record: logging.LogRecord) -> str:
         when = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
@@ -47,7 +47,7 @@ class JsonLines(logging.Formatter):
 
 
 def about(owner: Owner) -> dict[str, str]:
-    """`extra=` of a record about an entity."""
+    """Return the `extra=` argument for a log message about an entity of a topology."""
     return {"topology": owner.topology, "entity": owner.entity}
 
 
@@ -56,5 +56,6 @@ def set_up(level: str, form: Literal["text", "json"]) -> None:
     handler = logging.StreamHandler()
     handler.setFormatter(JsonLines() if form == "json" else TextLines(TEXT))
     logging.basicConfig(level=level, handlers=[handler])
-    for library in ("asyncio", "pyroute2"):  # Their debug messages would describe every netlink call.
+    # The debug messages of these libraries would describe every netlink call.
+    for library in ("asyncio", "pyroute2"):
         logging.getLogger(library).setLevel(max(logging.INFO, logging.getLogger().level))

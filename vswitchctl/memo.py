@@ -19,34 +19,34 @@ class Latest(Generic[T]):
     def __init__(
         self, function: Callable[..., T], reads: Callable[..., Iterable[object]] | None = None
     ) -> None:
-        """reads: all parts of the arguments that the function reads, to be compared in their place."""
+        """Wrap a function. If `reads` is given, it selects the parts of the arguments that are compared."""
         self._function = function
         self._reads = reads
         self._known: tuple[tuple[object, ...], T] | None = None
 
     def __call__(self, *args: Any) -> T:
-        """Raises whatever the function raises."""
-        known, parts = self._known, args if self._reads is None else tuple(self._reads(*args))
-        if known is None or not same(known[0], parts):
-            self._known = known = parts, self._function(*args)
-        return known[1]
+        """Return the cached result, or call the function. Exceptions are not cached."""
+        cached, parts = self._known, args if self._reads is None else tuple(self._reads(*args))
+        if cached is None or not same(cached[0], parts):
+            self._known = cached = parts, self._function(*args)
+        return cached[1]
 
 
 class Steady(Generic[T]):
-    """Returns the former object where the new one is equal, so that memoized results stay valid."""
+    """Replaces an object with the previous object if both are equal, so that cached results stay valid."""
 
     def __init__(self) -> None:
         self._last: tuple[T, T] | None = None
-        """What was returned, and for what: an equal object that comes again and again is compared once."""
+        """The last result and the last argument. A repeated argument is not compared again."""
 
     def __call__(self, new: T) -> T:
-        kept = new if self._last is None else self._last[0]
-        if self._last is not None and new is not self._last[1] and kept != new:
-            kept = new
-        self._last = kept, new
-        return kept
+        result = new if self._last is None else self._last[0]
+        if self._last is not None and new is not self._last[1] and result != new:
+            result = new
+        self._last = result, new
+        return result
 
 
 def same(some: tuple[object, ...], others: tuple[object, ...]) -> bool:
-    """Whether both hold the same objects, in the same places."""
+    """Check whether two tuples hold identical objects in the same order."""
     return len(some) == len(others) and all(map(is_, some, others))

@@ -1,4 +1,4 @@
-"""Settings, each also an environment variable: VSWITCHCTL_RUN_DIR, VSWITCHCTL_API_SOCKET, ..."""
+"""Define the settings. Each setting has an environment variable, such as VSWITCHCTL_RUN_DIR."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from vswitchctl.time_scale import scaled
 PREFIX: Final = config_file.PREFIX
 
 SOCKET_PATH_MAX: Final = 107
-"""Bytes of a Unix socket's path without the final NUL: unix(7), sun_path."""
+"""The path of a Unix socket has at most this many bytes before the final NUL (sun_path in unix(7))."""
 
 UNIX: Final = "unix:"
 
 
 def answers(path: Path) -> bool:
-    """Whether a process listens on the Unix socket. One without permission to connect counts as in use."""
+    """Check whether a process listens on a Unix socket. A socket that denies access counts as in use."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.settimeout(scaled(1.0))
         try:
@@ -46,7 +46,11 @@ def _intent_remote(data: dict[str, Any]) -> str:
 
 
 def _ovs_remote(data: dict[str, Any]) -> str:
-    """The private OVSDB while it runs, so that a system service started later does not take over."""
+    """Return the default address of the switch's database.
+
+    A running private Open vSwitch is preferred, so that a system service that starts later does not replace
+    it.
+    """
     private = Path(data["run_dir"]) / "ovs" / "db.sock"
     system = Path(data["system_ovs_rundir"]) / "db.sock"
     return f"{UNIX}{system if not answers(private) and answers(system) else private}"
@@ -72,9 +76,9 @@ def _api_key(data: dict[str, Any]) -> Path:
 
 
 class Settings(BaseModel):
-    """Settings of the daemon and its clients. Defaults suit a machine with one daemon.
+    """The settings of the daemon and its clients. The defaults suit a host with one daemon.
 
-    A default that is derived from another setting follows it: with another run_dir the sockets move too.
+    Some defaults are derived from other settings. For example, the sockets are created in `run_dir`.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
@@ -269,7 +273,7 @@ class Settings(BaseModel):
     )
 
     def __init__(self, **given: Any) -> None:
-        """given: settings by name, which replace those of the environment. An empty variable is none."""
+        """Read the settings from the environment, ignoring empty variables. `given` overrides them."""
         names = {f"{PREFIX}{name}".lower(): name for name in type(self).model_fields}
         variables = {
             names[key.lower()]: text for key, text in os.environ.items() if text and key.lower() in names
@@ -311,17 +315,18 @@ class Settings(BaseModel):
         return f"{UNIX}{self.private_ovs_rundir / 'db.sock'}"
 
     def environment(self) -> dict[str, str]:
-        """The environment that gives a child process these settings, whatever its own defaults were."""
+        """Return the environment variables that pass these settings to a child process."""
         return {f"{PREFIX}{name.upper()}": str(getattr(self, name)) for name in type(self).model_fields}
 
     def renewed(self) -> Self:
-        """These settings, with their defaults computed anew."""
+        """Return a copy of the settings in which the default values are calculated again."""
         return type(self)(**{name: getattr(self, name) for name in self.model_fields_set})
 
     def completed(self, environment: Mapping[str, str]) -> Self:
-        """These settings, with defaults replaced by settings from another process's environment.
+        """Return a copy in which the environment of another process overrides the default values.
 
-        A value there that equals its default does not count as set: it follows the others.
+        A variable that has its default value is ignored, so that the setting is still derived from the other
+        settings.
         """
         names = {f"{PREFIX}{name.upper()}": name for name in type(self).model_fields}
         given: dict[str, Any] = {

@@ -1,7 +1,7 @@
-"""VSWITCHCTL_TIME_SCALE multiplies every timeout: for machines many times slower, as emulated ones are.
+"""Multiply every timeout by VSWITCHCTL_TIME_SCALE, for very slow hosts such as emulated VMs.
 
-Limits are constants of many modules, so it is read once, before there are settings. `Settings.time_scale` is
-the same value, and refuses what is not a number.
+Many modules define timeouts as constants, so the variable is read once, before the settings are loaded.
+`Settings.time_scale` has the same value, and refuses a value that is not a number.
 """
 
 from __future__ import annotations
@@ -23,5 +23,5 @@ TIME_SCALE: Final = _read(os.environ.get("VSWITCHCTL_TIME_SCALE", ""))
 
 
 def scaled(seconds: float) -> float:
-    """A timeout in seconds, multiplied by TIME_SCALE."""
+    """Return a timeout in seconds, multiplied by TIME_SCALE."""
     return seconds * TIME_SCALE

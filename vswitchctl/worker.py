@@ -1,4 +1,4 @@
-"""Background worker thread: runs a function when woken, coalesces wake-ups, retries after errors."""
+"""Run a function in a background thread on request, and retry the function after an error."""
 
 from __future__ import annotations
 
@@ -11,20 +11,21 @@ from vswitchctl.errors import VswitchctlError
 LOG = logging.getLogger(__name__)
 
 RETRY_SECONDS = 1.0
-"""Wait before a retry."""
+"""The worker waits this long before it retries after an expected error."""
 
 DEFECT_SECONDS = 10.0
-"""Wait before a retry after a defect, unless there is a wake-up: each is logged with its traceback."""
+"""After an internal error, the worker waits this long or until it is woken. Each failure logs a traceback."""
 
 
 class Worker:
-    """Thread-safe. Wake-ups during a run are coalesced into one further run."""
+    """A thread-safe background worker. All wake-ups during a run cause only one further run."""
 
     def __init__(self, name: str, work: Callable[[], float | None], settle: float = 0.0) -> None:
-        """work: raises VswitchctlError to be retried; else returns the seconds until its next run.
+        """Create a worker that calls `work`.
 
-        None for no run without a wake-up. settle: seconds between a wake-up and its run, for work that is not
-        urgent: one run for a burst of changes, and none beside what those changes are for.
+        `work` returns the seconds until its next run, or None to wait for a wake-up. If `work` raises
+        VswitchctlError, the worker retries. `settle` is the delay in seconds between a wake-up and its run.
+        The delay merges a burst of changes into one run, and lets more urgent work finish first.
         """
         self._name = name
         self._work = work
@@ -66,7 +67,7 @@ class Worker:
             except VswitchctlError as error:
                 LOG.warning("the background task '%s' failed and will be retried: %s", self._name, error)
                 timeout = RETRY_SECONDS
-            except Exception:  # a defect must not end this work until the daemon is restarted
+            except Exception:  # The worker must continue after an internal error.
                 LOG.exception(
                     "the background task '%s' failed with an internal error and will be retried", self._name
                 )
