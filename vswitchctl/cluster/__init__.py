@@ -1,1 +1,1 @@
-"""Multi-host: requests to other hosts' daemons, cluster members of the intent database, backups."""
+"""Send requests to the daemons of other hosts, and manage the database cluster and its backups."""

@@ -36,26 +36,32 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
 }
 
 UNREACHABLE: Final = "Unreachable-Hosts"
-"""Header of a partial list: the missing hosts, as strings with a `reason` (RFC 9651, Lists)."""
+"""This HTTP header names the hosts whose items are missing from a list response.
+
+The header's value is a list of strings, each with a `reason` parameter (RFC 9651, Lists).
+"""
 
 E = TypeVar("E", bound=BaseException)
 
 
 @dataclass(frozen=True)
 class Reply:
-    """A host's complete answer to a list request. cursor: of the next page, None on the last."""
+    """A host's complete reply to a list request.
+
+    `cursor` identifies the next page of the list, and is None on the last page.
+    """
 
     content: IO[bytes]
     cursor: str | None
 
     def lines(self) -> Iterator[bytes]:
-        """The lines, each a JSON document."""
+        """Yield the lines of the reply. Each line is a JSON document."""
         with self.content:
             yield from self.content
 
 
 class Answered(Protocol):
-    """An HTTP response of httpx or of `cli/common/http_connection.py`."""
+    """The interface that HTTP responses from httpx and `cli/common/http_connection.py` share."""
 
     @property
     def status_code(self) -> int: ...
@@ -66,7 +72,7 @@ class Answered(Protocol):
 
 
 def error_of(answer: Answered) -> VswitchctlError:
-    """The exception for an error response with a problem document."""
+    """Convert an HTTP error response that contains a problem document into an exception."""
     try:
         problem = Problem.model_validate_json(answer.content)
     except ValidationError:
@@ -78,7 +84,7 @@ def error_of(answer: Answered) -> VswitchctlError:
 
 
 def error_in(problem: Problem) -> VswitchctlError:
-    """The exception for a problem document."""
+    """Convert a problem document (RFC 9457) into the matching exception."""
     kind = problem.type.rpartition(":")[2]
     if kind == "invalid-topology":
         return InvalidTopology(tuple(_finding(item) for item in problem.findings))
@@ -90,7 +96,7 @@ def error_in(problem: Problem) -> VswitchctlError:
 
 
 def _finding(item: dict[str, Any]) -> object:
-    # Imported here, since it loads networkx, which only this error needs.
+    # This import is deferred because it loads networkx, which is needed only for topology errors.
     from vswitchctl.topology.document import Finding
 
     try:
@@ -103,13 +109,19 @@ _UNREACHABLE = re.compile(r'("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\\]|\\.)*"))?'
 
 
 def unreachable_hosts(answer: Answered) -> dict[str, str]:
-    """Host -> why it is missing in a list, '' if unknown."""
-    found = _UNREACHABLE.findall(answer.headers.get(UNREACHABLE, ""))
-    return {json.loads(host): json.loads(reason or '""') for host, reason in found}
+    """Return the hosts that are missing from a list response, with the reason for each host.
+
+    The reason is an empty string if the response gives no reason.
+    """
+    matches = _UNREACHABLE.findall(answer.headers.get(UNREACHABLE, ""))
+    return {json.loads(host): json.loads(reason or '""') for host, reason in matches}
 
 
 def cause(error: BaseException | None, kind: type[E]) -> E | None:
-    """The first exception of this kind in a chain of causes; of OSErrors the first with an errno."""
+    """Return the first exception of type `kind` in the chain of causes that starts at `error`.
+
+    An OSError without an errno is skipped.
+    """
     while error is not None:
         if isinstance(error, kind) and not (isinstance(error, OSError) and error.errno is None):
             return error

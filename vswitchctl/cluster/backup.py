@@ -1,4 +1,4 @@
-"""Back up, restore, compact and upgrade the intent database while it is served, standalone or clustered."""
+"""Back up, restore, compact and upgrade the running intent database, standalone or clustered."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from vswitchctl.settings import Settings
 
 
 class Upkeep:
-    """Maintenance of the database that this host serves."""
+    """Runs maintenance tasks on the intent database that this host serves."""
 
     def __init__(self, settings: Settings) -> None:
         self._state = settings.state_dir
@@ -34,12 +34,12 @@ class Upkeep:
 
     @property
     def _remote(self) -> str:
-        """Raises Unreachable where this host has no database."""
+        """Return the database server's address. Raises Unreachable if this host has no database."""
         self._server.check_exists()
         return self._server.remote
 
     def backup(self, path: Path) -> None:
-        """Write the whole database into a standalone file. Raises UserError, Unreachable."""
+        """Write the whole database into a standalone file. Raises UserError or Unreachable."""
         schema = read_schema(self._remote, DATABASE)
         try:
             write_file(path, schema, read_rows(self._remote, schema), "vswitchctl db backup")
@@ -49,62 +49,67 @@ class Upkeep:
             ) from error
 
     def restore(self, path: Path) -> Path:
-        """Replace the database's content by a backup. Returns a backup of the former content.
+        """Replace the content of the database with the backup at `path`.
 
-        Raises UserError, Unreachable.
+        The previous content is first saved in a new backup, whose path is returned. Raises UserError or
+        Unreachable.
         """
         schema = read_schema(self._remote, DATABASE)
         rows = self._rows_of(path, schema)
-        kept = self._state / f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
-        self.backup(kept)
+        previous_content = self._state / f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
+        self.backup(previous_content)
         replace_rows(self._remote, schema, rows)
-        grant_roles(self._remote)  # an older copy may lack them
-        return kept
+        grant_roles(self._remote)  # An older backup may lack the access control roles.
+        return previous_content
 
     def compact(self) -> tuple[int, int]:
-        """Compact the file (drop its history); bytes before and after. Raises UserError, Unreachable."""
-        self._server.check_exists()
-        before = self._server.file.stat().st_size
-        self._server.command("ovsdb-server/compact", DATABASE)
-        return before, self._server.file.stat().st_size
+        """Remove the transaction history from the database file.
 
-    def upgrade(self) -> tuple[str, str]:
-        """Convert the served database to this version's schema; schema versions before and after.
-
-        Raises UserError where its schema is newer, Unreachable.
+        Returns the file size in bytes before and after compaction. Raises UserError or Unreachable.
         """
         self._server.check_exists()
-        have, wanted = self._server.upgrade_schema()
-        if numbers(have) > numbers(wanted):
+        old_size = self._server.file.stat().st_size
+        self._server.command("ovsdb-server/compact", DATABASE)
+        return old_size, self._server.file.stat().st_size
+
+    def upgrade(self) -> tuple[str, str]:
+        """Convert the running database to the schema of the installed vswitchctl.
+
+        Returns the old and the new schema version. Raises UserError if the database already has a newer
+        schema, and Unreachable if the database server is not available.
+        """
+        self._server.check_exists()
+        old_version, new_version = self._server.upgrade_schema()
+        if numbers(old_version) > numbers(new_version):
             raise UserError(
                 (
-                    f"the database has schema version {have}, which is newer than schema version {wanted} "
-                    "of the installed vswitchctl"
+                    f"the database has schema version {old_version}, which is newer than schema version "
+                    f"{new_version} of the installed vswitchctl"
                 ),
                 "install the newer version of vswitchctl on this host too",
             )
         grant_roles(self._remote)
-        return have, wanted
+        return old_version, new_version
 
     def _rows_of(self, path: Path, schema: Schema) -> Rows:
-        """The rows of a backup, converted to the served schema. Raises UserError."""
+        """Read the rows of a backup and convert them to `schema`. Raises UserError."""
         if not path.is_file() or is_clustered(path):
             raise UserError(
                 f"the file {path} is not a backup of the intent database",
                 "use a file that 'vswitchctl db backup' created",
             )
-        version, served = run_tool("db-version", str(path)).strip(), schema["version"]
-        if numbers(version) > numbers(served):
+        version, served_version = run_tool("db-version", str(path)).strip(), schema["version"]
+        if numbers(version) > numbers(served_version):
             raise UserError(
                 (
                     f"the backup {path} has schema version {version}, which is newer than schema version "
-                    f"{served} of the database"
+                    f"{served_version} of the database"
                 ),
                 "upgrade the database first: vswitchctl db upgrade",
             )
         with tempfile.TemporaryDirectory(dir=self._state) as directory:
-            copy, wanted = Path(directory) / "copy.db", Path(directory) / "served.ovsschema"
+            copy, schema_path = Path(directory) / "copy.db", Path(directory) / "served.ovsschema"
             shutil.copyfile(path, copy)
-            wanted.write_text(json.dumps(schema), encoding="utf-8")
-            run_tool("convert", str(copy), str(wanted))
+            schema_path.write_text(json.dumps(schema), encoding="utf-8")
+            run_tool("convert", str(copy), str(schema_path))
             return read_file(copy, schema)

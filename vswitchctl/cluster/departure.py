@@ -1,4 +1,4 @@
-"""Take the database member of a host that is being uninstalled out of its cluster."""
+"""Remove this host from the database cluster when vswitchctl is uninstalled."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from vswitchctl.settings import Settings
 
 
 class Departure:
-    """This host's database member, whose server may be stopped."""
+    """Removes this host from the database cluster, even if its database server is stopped."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings

@@ -1,6 +1,7 @@
-"""Detect faults of the intent database's cluster: no quorum, members unreachable or behind, disk full. Pure.
+"""Detect faults in the cluster of the intent database.
 
-`vswitchctl doctor` and `vswitchctl db status` both print them.
+The faults include a lost quorum, unreachable or lagging members, and a full disk. Both `vswitchctl doctor`
+and `vswitchctl db status` print these faults.
 """
 
 from __future__ import annotations
@@ -11,14 +12,20 @@ from typing import Final, Literal, NamedTuple
 from vswitchctl.model.views.database import FAILED, ClusterView
 
 LAGGING: Final = 100
-"""Log entries that a member may lag behind the leader: each is one transaction, sent within milliseconds."""
+"""A member may be this many log entries behind the leader without causing a warning.
+
+Each log entry is one transaction, which the leader normally sends within milliseconds.
+"""
 
 
 UNDER_WAY: Final = ("joining cluster", "leaving cluster")
-"""States in which a server waits for the other members, ovsdb/raft.c."""
+"""In these Raft states, a database server waits for the other members (see ovsdb/raft.c)."""
 
 LEAST_FREE: Final = 64 * 2**20
-"""Minimum free space in bytes: 10,000 endpoints take 3 MiB, and as much again while it is compacted."""
+"""The disk that holds the database should have at least this many free bytes.
+
+A database with 10,000 endpoints needs 3 MiB, and another 3 MiB during compaction.
+"""
 
 
 class Fault(NamedTuple):
@@ -28,7 +35,7 @@ class Fault(NamedTuple):
 
 
 def own_faults(cluster: ClusterView) -> Iterator[Fault]:
-    """Faults of this host's database file or member, which the other members do not see."""
+    """Yield the faults of this host's database file and server, which other members cannot see."""
     if cluster.free is not None and cluster.free < LEAST_FREE:
         yield Fault(
             "warning",
@@ -64,7 +71,11 @@ def own_faults(cluster: ClusterView) -> Iterator[Fault]:
 
 
 def faults(cluster: ClusterView) -> Iterator[Fault]:
-    """The faults; none for a working standalone database, or a cluster that can lose a member."""
+    """Yield all faults of the database cluster.
+
+    A healthy standalone database has no faults, and neither does a healthy cluster that can survive the loss
+    of a member.
+    """
     yield from own_faults(cluster)
     if not cluster.writable:
         if cluster.state != FAILED:
@@ -72,10 +83,10 @@ def faults(cluster: ClusterView) -> Iterator[Fault]:
         return
     missing = [member.address for member in cluster.members if not member.reachable]
     if missing:
-        left = (len(cluster.members) - 1) // 2 - len(missing)
+        spare = (len(cluster.members) - 1) // 2 - len(missing)
         tolerance = (
-            f"If more than {left} of the remaining members fail, the database cluster stops accepting writes"
-            if left
+            f"If more than {spare} of the remaining members fail, the database cluster stops accepting writes"
+            if spare
             else "The database will refuse writes if one more member fails"
         )
         yield Fault(

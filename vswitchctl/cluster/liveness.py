@@ -1,7 +1,7 @@
 """Check whether the daemon of another host is running, and whether it works.
 
-The two checks differ on purpose if the daemon replies with an error. Other hosts must not wait for such a
-daemon in a failover, but its host must not be forgotten either.
+A daemon that replies with an error is running but not working. A failover must not wait for such a daemon.
+However, the daemon's host is still alive, so it must not be removed from the database.
 """
 
 from __future__ import annotations

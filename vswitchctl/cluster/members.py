@@ -1,6 +1,7 @@
-"""Cluster (Raft) of the intent database, ovsdb(7): create, join, leave, recover, remove members, status.
+"""Manage the Raft cluster of the intent database (see ovsdb(7)).
 
-Each change is refused before anything is touched, or undone if it fails.
+This module creates, joins, leaves and recovers a cluster, removes members and reports the status. Each
+operation checks its preconditions before it changes anything, and is rolled back if it fails.
 """
 
 from __future__ import annotations
@@ -32,40 +33,46 @@ from vswitchctl.settings import Settings, make_private
 from vswitchctl.time_scale import scaled
 
 JOIN_SECONDS: Final = scaled(60.0)
-"""Timeout for a new member to receive the whole database."""
+"""A new member must receive the whole database within this many seconds."""
 
 LEAVE_SECONDS: Final = scaled(20.0)
-"""Timeout for a majority to agree on the removal of a member."""
+"""A majority of the members must agree to remove a member within this many seconds."""
 
 MAJORITY_SECONDS: Final = scaled(5.0)
-"""Timeout for a running leader election, which takes about two seconds."""
+"""A command waits this many seconds for a leader election, which takes about two seconds."""
 
 CONNECT_SECONDS: Final = scaled(3.0)
-"""Timeout of a connection to an existing member, before joining."""
+"""Before this host joins a cluster, a member must accept a connection within this many seconds."""
 
 ELECTION_SECONDS: Final = 1.0
-"""ovsdb-server's election timer, ovsdb-tool(1)."""
+"""The election timer of ovsdb-server lasts this many seconds (see ovsdb-tool(1))."""
 
 JOINING: Final = "joining cluster"
 
 
 class Cluster:
-    """This host's member of the cluster. Safe for concurrent use by several processes."""
+    """Manages this host's membership in the database cluster.
+
+    Several processes may use this class at the same time.
+    """
 
     def __init__(self, settings: Settings, seconds: float = COMMAND_SECONDS) -> None:
-        """seconds: timeout of the server's answers about its status."""
+        """Create the cluster manager. `seconds` is the timeout for status requests to the server."""
         self._settings = settings
         self._server = IntentServer(settings, seconds)
         self._seconds = seconds
 
     def init(self, address: str, *, recover: bool = False) -> Path:
-        """Convert this host's database to a cluster; its first member listens at `address`.
+        """Convert this host's database to a cluster whose first member listens at `address`.
 
-        The content is kept. Returns the kept former file. recover: start a new cluster with the data of this
-        member, after the old cluster has lost its majority (quorum) for good.
-        Raises UserError, Conflict where this host is a member already, Unreachable.
+        The database keeps its content. The old database file is saved, and its path is returned. Set
+        `recover` to start a new cluster from this member's data after the old cluster has permanently lost
+        its quorum.
+
+        Raises Conflict if this host is already a member and `recover` is false. Also raises UserError or
+        Unreachable.
         """
-        place = member_address(address)
+        listen_address = member_address(address)
         with exclusive(self._settings.run_dir):
             if not recover:
                 self._refuse_member()
@@ -74,53 +81,63 @@ class Cluster:
                 raise UserError(
                     "cannot recover the cluster: this host is not a member of a cluster", "omit --recover"
                 )
-            self._server.check_place(place, first=True)
-            kept = self._replace(lambda draft, old: _create(draft, old, place), "before-cluster")
+            self._server.check_place(listen_address, first=True)
+            saved_file = self._replace(
+                lambda draft, old: _create(draft, old, listen_address), "before-cluster"
+            )
             grant_roles(self._server.remote)
             self._server.open_gate()
-            return kept
+            return saved_file
 
     def join(self, address: str, remotes: Sequence[str], *, replace: bool = False) -> Path | None:
-        """Join the cluster with members at `remotes`; this host's member listens at `address`.
+        """Join the cluster whose members are at `remotes`, as a member that listens at `address`.
 
-        Returns the kept file of its former database, if there was one. replace: also replace a database that
-        has topologies, or belongs to another cluster, as after `init` with `recover` elsewhere. Raises
-        UserError, Conflict where topologies would be lost, Unreachable.
+        Returns the path at which the old database file is saved, or None if this host had no database.
+
+        Set `replace` to join even if the local database has topologies or belongs to another cluster. This is
+        needed, for example, after the cluster was recovered on another host.
+
+        Raises Conflict if topologies would be lost. Also raises UserError or Unreachable.
         """
-        place, others = member_address(address), [member_address(remote) for remote in remotes]
+        listen_address, members = member_address(address), [member_address(remote) for remote in remotes]
         with exclusive(self._settings.run_dir):
             if not replace:
                 self._refuse_member()
                 self._refuse_topologies()
-            self._server.check_place(place)
-            _check_reachable(others)
-            kept = self._replace(lambda draft, _: _join(draft, place, others), "before-cluster")
+            self._server.check_place(listen_address)
+            _check_reachable(members)
+            saved_file = self._replace(
+                lambda draft, _: _join(draft, listen_address, members), "before-cluster"
+            )
             self._server.upgrade_schema()
             self._server.open_gate()
-            self._remove_former(place)
-            return kept if kept.exists() else None
+            self._remove_former(listen_address)
+            return saved_file if saved_file.exists() else None
 
     def missing_topologies(self, remotes: Sequence[str]) -> tuple[str, ...]:
-        """Topologies of this host's database that the cluster with members at `remotes` lacks.
+        """Return the names of the local topologies that the cluster at `remotes` does not have.
 
-        Queries the cluster's relays (gates), which only members with TLS have. Raises Unreachable, UserError.
+        This method queries the cluster's OVSDB relays, which run only on members that use TLS. The result is
+        empty if no member uses TLS. Raises Unreachable or UserError.
         """
-        gates = [
-            str(place._replace(port=self._settings.intent_port))
-            for place in map(member_address, remotes)
-            if place.protocol == "ssl"
+        relays = [
+            str(address._replace(port=self._settings.intent_port))
+            for address in map(member_address, remotes)
+            if address.protocol == "ssl"
         ]
-        if not gates:
+        if not relays:
             return ()
         with Identity(self._settings.pki_dir).shown():
-            there = _topologies(find_served(",".join(gates), DATABASE, self._seconds).remote)
-        return tuple(sorted(self._own_topologies() - there))
+            cluster_topologies = _topologies(find_served(",".join(relays), DATABASE, self._seconds).remote)
+        return tuple(sorted(self._own_topologies() - cluster_topologies))
 
     def leave(self) -> Path | None:
-        """Remove this host's member from the cluster, and wait for the others to agree.
+        """Remove this host from the cluster, and wait for the other members to agree.
 
-        The last member becomes a standalone database, which is still served; then this returns None, else the
-        kept file. Raises UserError where there is no cluster, Unreachable without a majority.
+        Returns the path at which the member's database file is saved. If this host is the last member, its
+        database keeps running as a standalone database, and the result is None.
+
+        Raises UserError if this host is not in a cluster, and Unreachable if the cluster has no quorum.
         """
         with exclusive(self._settings.run_dir):
             if not self.here:
@@ -140,7 +157,9 @@ class Cluster:
             self._check_majority("this host")
             self._server.command("cluster/leave", DATABASE)
             if not self._server.wait(LEAVE_SECONDS, "=="):
-                self._server.down()  # else it would leave once there is a majority again
+                # Restart the server to cancel the leave request. Otherwise, the server would still leave the
+                # cluster when the quorum returns.
+                self._server.down()
                 self._server.up()
                 raise _not_agreed("this host")
             self._server.down()
@@ -148,21 +167,22 @@ class Cluster:
             return self._server.left_file
 
     def remove(self, member: str) -> None:
-        """Remove another member, which is lost for good, by its address or id in `status`.
+        """Remove the member of a permanently lost host from the cluster.
 
-        Protocol and port of the address are optional.
-
-        Raises NotFound, UserError, Unreachable without a majority.
+        `member` is an address or an ID as reported by `status`. The address may omit the protocol and the
+        port. Raises Unreachable if the cluster has no quorum. Also raises NotFound or UserError.
         """
         with exclusive(self._settings.run_dir):
             view = self.status()
-            found = [one for one in view.members if member == one.id or _is_at(one, member)]
-            if not found:
+            matches = [
+                candidate for candidate in view.members if member == candidate.id or _is_at(candidate, member)
+            ]
+            if not matches:
                 raise NotFound(
                     f"the cluster has no member '{member}'", "to list the members, run: vswitchctl db status"
                 )
-            others = [one for one in found if not one.here]
-            if not others:
+            remote_matches = [candidate for candidate in matches if not candidate.here]
+            if not remote_matches:
                 raise UserError(
                     (
                         "the option --member can remove only other hosts from the database cluster, not "
@@ -171,10 +191,13 @@ class Cluster:
                     "to remove this host from the cluster, run: vswitchctl db leave",
                 )
             self._check_majority(member)
-            self._kick(others[0])
+            self._kick(remote_matches[0])
 
     def status(self) -> ClusterView:
-        """The cluster's status from this host's server, or else from a remote one. Raises Unreachable."""
+        """Return the status of the database cluster.
+
+        If this host has no database server, a remote server is queried. Raises Unreachable.
+        """
         if not self.here:
             return self._remote()
         self._server.check_exists()
@@ -184,7 +207,8 @@ class Cluster:
             self._check_log()
             raise
         text = server["schema"]
-        schema = json.loads(text) if isinstance(text, str) else {}  # an empty set while it joins
+        # While the server is joining a cluster, the schema column holds an empty set instead of a string.
+        schema = json.loads(text) if isinstance(text, str) else {}
         common = {
             "writable": server["connected"],
             "size": self._server.file.stat().st_size,
@@ -200,12 +224,12 @@ class Cluster:
 
     @property
     def here(self) -> bool:
-        """Whether this host serves the database or has a member of its cluster."""
+        """Check whether this host serves the database, either standalone or as a cluster member."""
         private = self._settings.intent_remote == self._settings.private_intent_remote
         return private or self._server.clustered
 
     def _check_log(self) -> None:
-        """Raises Unreachable where the server does not run, and its log prevents a start."""
+        """Raise Unreachable if the server is stopped and a damaged Raft log prevents it from starting."""
         if self._server.clustered and self._server.daemon.pid is None:
             try:
                 self._server.check_log()
@@ -218,16 +242,16 @@ class Cluster:
             with identity.shown():
                 served = find_served(self._settings.intent_remote, DATABASE, self._seconds)
         except Unreachable as error:
-            why, remedy = (
+            reason, remedy = (
                 error.message,
                 "run 'vswitchctl db status' on a host that is a member of the cluster",
             )
             if identity.failure:
-                why, remedy = identity.describe_failure("the database server"), CERTIFICATE_REMEDY
+                reason, remedy = identity.describe_failure("the database server"), CERTIFICATE_REMEDY
             raise Unreachable(
                 (
                     "this host is not a member of the intent database cluster and cannot reach any member: "
-                    f"{why}"
+                    f"{reason}"
                 ),
                 remedy,
             ) from error
@@ -248,13 +272,13 @@ class Cluster:
             )
 
     def _own_topologies(self) -> set[str]:
-        """Names of the topologies in this host's database. Raises Unreachable, UserError."""
+        """Return the topology names in this host's database. Raises Unreachable or UserError."""
         if self._server.daemon.pid is not None:
             return _topologies(self._server.remote)
         return _stored_topologies(self._server.file) if self._server.file.exists() else set()
 
     def _refuse_topologies(self) -> None:
-        """Raise Conflict where joining would lose topologies that are applied on this host."""
+        """Raise Conflict if joining a cluster would discard topologies in this host's database."""
         names = sorted(self._own_topologies())
         if names:
             raise Conflict(
@@ -269,31 +293,33 @@ class Cluster:
             )
 
     def _replace(self, make: Callable[[Path, Path], object], kept_as: str) -> Path:
-        """Restart the server with a new file that `make` creates from the old one; roll back on errors.
+        """Restart the server with a new database file, and roll back if an error occurs.
 
-        make: gets the new file's path, and the old one's. Returns the path of the kept old file, if any.
+        `make` creates the new file, and is called with the paths of the new file and the old file. The old
+        file is saved with the suffix `kept_as`. Returns the path of the saved file, which does not exist if
+        there was no old file.
         """
-        file, ran = self._server.file, self._server.daemon.pid is not None
-        draft, kept = file.with_name(f"{file.name}.new"), file.with_name(f"{file.name}.{kept_as}")
+        file, was_running = self._server.file, self._server.daemon.pid is not None
+        new_file, saved_file = file.with_name(f"{file.name}.new"), file.with_name(f"{file.name}.{kept_as}")
         make_private(file.parent)
-        for path in (draft, kept):
+        for path in (new_file, saved_file):
             path.unlink(missing_ok=True)
         self._server.down()
         try:
-            make(draft, file)
+            make(new_file, file)
             if file.exists():
-                kept.hardlink_to(file)  # a copy would need disk space
-            draft.replace(file)
+                saved_file.hardlink_to(file)  # Unlike a copy, a hard link needs no additional disk space.
+            new_file.replace(file)
             self._server.start()
             self._wait_connected()
         except BaseException:
-            self._undo(kept, ran)
+            self._undo(saved_file, was_running)
             raise
         self._server.left_file.unlink(missing_ok=True)
-        return kept
+        return saved_file
 
     def _undo(self, kept: Path, ran: bool) -> None:
-        """Restore the former file, unless the other members have already accepted the new server."""
+        """Restore the old database file, unless the cluster has already accepted the new server."""
         if self._server.daemon.pid is not None:
             if parse_status(self._server.command("cluster/status", DATABASE)).state != JOINING:
                 return
@@ -305,7 +331,7 @@ class Cluster:
             self._server.up()
 
     def _wait_connected(self) -> None:
-        """Wait until the server has the database and a majority. Raises Unreachable."""
+        """Wait until the server has received the database and reaches a quorum. Raises Unreachable."""
         if not self._server.wait(JOIN_SECONDS, "==", {"connected": True}):
             state = parse_status(self._server.command("cluster/status", DATABASE)).state
             raise Unreachable(
@@ -318,7 +344,7 @@ class Cluster:
             )
 
     def _check_majority(self, member: str) -> None:
-        """Raises Unreachable where the cluster has no majority that could remove a member."""
+        """Raise Unreachable if the cluster lacks the quorum that is needed to remove a member."""
         if self._server.wait(MAJORITY_SECONDS, "==", {"connected": True}):
             return
         for fault in faults(self.status()):
@@ -332,22 +358,22 @@ class Cluster:
                 )
 
     def _remove_former(self, place: ServerAddress) -> None:
-        """Remove a former member at this address, since it would still count for the majority (quorum).
+        """Remove any old member that has the same address as this host's new member.
 
-        Raises Unreachable.
+        The old member would otherwise still count towards the size of the quorum. Raises Unreachable.
         """
         for member in self.status().members:
             if not member.here and _is_at(member, str(place)):
                 self._kick(member)
 
     def _kick(self, member: MemberView) -> None:
-        """Remove a member by cluster/kick, with retries until the leader has done so. Raises Unreachable."""
+        """Repeat the command cluster/kick until the leader has removed `member`. Raises Unreachable."""
         deadline = time.monotonic() + LEAVE_SECONDS
         while True:
             index = self._server.says("index")
-            if member.id not in {one.id for one in self.status().members}:
+            if member.id not in {listed_member.id for listed_member in self.status().members}:
                 return
-            with contextlib.suppress(UserError):  # no leader at the moment
+            with contextlib.suppress(UserError):  # The command fails while the cluster has no leader.
                 self._server.command("cluster/kick", DATABASE, member.id)
             if time.monotonic() > deadline:
                 raise _not_agreed(member.address)
@@ -355,28 +381,28 @@ class Cluster:
 
 
 def _stored_topologies(file: Path) -> set[str]:
-    """Names of the topologies in a database that no server has open. Raises UserError."""
+    """Read the topology names from a database file that no server has open. Raises UserError."""
     if is_clustered(file):
         return topologies_in(file)
     operation = {"op": "select", "table": "Topology", "where": [], "columns": ["name"]}
-    (found,) = json.loads(run_tool("query", str(file), json.dumps([DATABASE, operation])))
-    return {row["name"] for row in found["rows"]}
+    (result,) = json.loads(run_tool("query", str(file), json.dumps([DATABASE, operation])))
+    return {row["name"] for row in result["rows"]}
 
 
 def _topologies(remote: str) -> set[str]:
-    """Names of the topologies in a served database. Raises Unreachable."""
+    """Fetch the topology names from the database server at `remote`. Raises Unreachable."""
     return {row["name"] for row in select(remote, DATABASE, {"Topology": ("name",)})["Topology"]}
 
 
 def _is_at(member: MemberView, text: str) -> bool:
-    """Whether text is the member's address, with or without its protocol and port."""
+    """Check whether `text` is the member's address, with or without the protocol and port."""
     if text == member.address:
         return True
     try:
-        place, asked = member_address(member.address), member_address(text)
+        actual, requested = member_address(member.address), member_address(text)
     except UserError:
         return False
-    return (place.address, place.port) == (asked.address, asked.port)
+    return (actual.address, actual.port) == (requested.address, requested.port)
 
 
 def _not_agreed(member: str) -> Unreachable:
@@ -391,17 +417,20 @@ def _not_agreed(member: str) -> Unreachable:
 
 
 def _create(draft: Path, old: Path, place: ServerAddress) -> None:
-    """Create a cluster's first member from a standalone file, or from that of a former member."""
-    plain = old
+    """Create the database file `draft` for the first member of a new cluster.
+
+    The data is copied from `old`, which is either a standalone or a clustered database file.
+    """
+    standalone = old
     if is_clustered(old):
-        plain = draft.with_name(f"{draft.name}.plain")
-        plain.unlink(missing_ok=True)
-        write_standalone(plain, old)
-        prepare_database(plain, schema_file())
-    run_tool("create-cluster", str(draft), str(plain), str(place))
-    if plain != old:
-        for left in plain.parent.glob(f"{plain.name}*"):
-            left.unlink()
+        standalone = draft.with_name(f"{draft.name}.plain")
+        standalone.unlink(missing_ok=True)
+        write_standalone(standalone, old)
+        prepare_database(standalone, schema_file())
+    run_tool("create-cluster", str(draft), str(standalone), str(place))
+    if standalone != old:
+        for temporary_file in standalone.parent.glob(f"{standalone.name}*"):
+            temporary_file.unlink()
 
 
 def _join(draft: Path, place: ServerAddress, others: Sequence[ServerAddress]) -> None:
@@ -409,7 +438,7 @@ def _join(draft: Path, place: ServerAddress, others: Sequence[ServerAddress]) ->
 
 
 def _check_reachable(members: Sequence[ServerAddress]) -> None:
-    """Raises Unreachable where none of them accepts a connection."""
+    """Raise Unreachable if none of the given cluster members accepts a TCP connection."""
     reasons = []
     for member in members:
         try:

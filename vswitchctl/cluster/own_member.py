@@ -1,4 +1,4 @@
-"""Watch this host's database member, which can be damaged while the others still hear of it."""
+"""Check this host's database server periodically for damage that other members cannot detect."""
 
 from __future__ import annotations
 
@@ -13,18 +13,24 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 LOOK_SECONDS = scaled(30.0)
-"""Interval between checks, each of which reads the whole log of the member."""
+"""The database server is checked at this interval. Each check reads the whole Raft log."""
 
 RETRY_SECONDS = scaled(3.0)
-"""The same while the server does not answer, as when it is started again."""
+"""This shorter check interval applies while the server does not reply, as during a restart."""
 
 
 ANSWER_SECONDS = scaled(3.0)
-"""Timeout of the member's answers, and so about how long a check may delay the end of the daemon."""
+"""The database server must reply within this many seconds.
+
+A running check can delay the daemon's shutdown by about the same time.
+"""
 
 
 class OwnMember(Worker):
-    """Thread-safe. `problems` never waits for the server or its disk."""
+    """Checks this host's database server in the background.
+
+    This class is thread-safe. The method `problems` never waits for the server or its disk.
+    """
 
     def __init__(self, member: Cluster) -> None:
         super().__init__("check the database server of this host", self.look)
@@ -32,24 +38,25 @@ class OwnMember(Worker):
         self._problems: tuple[str, ...] = ()
 
     def problems(self) -> tuple[str, ...]:
-        """A sentence for each fault that the last check found."""
+        """Return a message for each fault that the last check found."""
         return self._problems
 
     def look(self) -> float:
-        """Check once. Returns the seconds until the next check."""
-        found, wait = self._check()
-        for problem in found:
+        """Check the database server once, and return the seconds until the next check."""
+        problems, delay = self._check()
+        for problem in problems:
             if problem not in self._problems:
                 LOG.warning("%s", problem)
-        self._problems = found
-        return wait
+        self._problems = problems
+        return delay
 
     def _check(self) -> tuple[tuple[str, ...], float]:
         try:
-            here = self._member.here  # it may join a cluster later
-            faults = own_faults(self._member.status()) if here else ()
+            # Check the membership every time, because this host may join a cluster later.
+            has_server = self._member.here
+            faults = own_faults(self._member.status()) if has_server else ()
             return tuple(fault.found for fault in faults), LOOK_SECONDS
         except VswitchctlError as error:
             return (error.message,), RETRY_SECONDS
-        except OSError as error:  # its file is being replaced
+        except OSError as error:  # The database file may be missing while it is being replaced.
             return (f"cannot read the database file of this host: {error}",), RETRY_SECONDS

@@ -1,4 +1,4 @@
-"""HTTPS client for the daemons of other hosts, with this host's certificate; fans requests out to all."""
+"""Send HTTPS requests to the daemons of other hosts, authenticated by this host's certificate."""
 
 from __future__ import annotations
 
@@ -26,13 +26,22 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.topology.nearest import one_of
 
 CONNECT_SECONDS = scaled(2.0)
-"""Connect timeout: within a site it takes milliseconds; a lost SYN is resent after one second (RFC 6298)."""
+"""Another host must accept a connection within this many seconds.
+
+Connecting takes milliseconds within a site, and a lost SYN is resent after one second (RFC 6298).
+"""
 
 WHOLE_SECONDS = scaled(50.0)
-"""Timeout of a whole list: less than the 60 s that this daemon's client waits."""
+"""Another host has this many seconds to transfer a complete list.
+
+The value is below the 60 seconds for which this daemon's own client waits.
+"""
 
 DEAD_SECONDS = scaled(5.0)
-"""Timeout of a host that acknowledges nothing: its kernel does so at once, however busy its daemon is."""
+"""A host counts as dead if it sends no TCP acknowledgement for this many seconds.
+
+The kernel of a running host acknowledges data immediately, even if the daemon is busy.
+"""
 
 PROBED = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
@@ -40,20 +49,26 @@ PROBED = (
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1),
 )
 WATCHED = (*PROBED, (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(DEAD_SECONDS * 1000)))
-"""tcp(7): a connection ends when sent data, or a probe while it is silent, was unacknowledged for so long."""
+"""These socket options close a connection to a dead host (see tcp(7)).
+
+The connection is closed if data or a keepalive probe stays unacknowledged for DEAD_SECONDS.
+"""
 
 BRIEF = 1 << 15
-"""Maximum bytes of a body on a watched connection: every host's kernel takes as much before its daemon reads.
-More has to wait for a busy daemon, and tcp(7) counts that like a host that acknowledges nothing."""
+"""Only request bodies of up to this many bytes use a connection with TCP_USER_TIMEOUT.
+
+The kernel of every host buffers this much data before the daemon reads it. A larger body may have to wait for
+a busy daemon, and TCP_USER_TIMEOUT would treat that wait like a dead host (see tcp(7)).
+"""
 
 IDLE_SECONDS = 4.0
-"""How long an idle connection is reused: uvicorn closes it after 5 s."""
+"""An idle connection is reused for this many seconds, because uvicorn closes it after 5 seconds."""
 
 AT_ONCE = 64
-"""Maximum number of concurrent requests, each with a thread."""
+"""At most this many requests run concurrently. Each request uses one thread."""
 
 IN_MEMORY = 2**20
-"""Maximum bytes of a (compressed) answer in memory; a larger one is spooled to a file."""
+"""A reply of more than this many bytes (before decompression) is buffered in a temporary file."""
 
 LINES = "application/x-ndjson"
 
@@ -72,18 +87,18 @@ ALERTS = {
         "the certificate of this host was rejected because it is not a valid host certificate"
     ),
 }
-"""TLS alerts (RFC 8446 section 6.2) by OpenSSL's names."""
+"""This table maps OpenSSL's names of TLS alerts (RFC 8446 section 6.2) to error messages."""
 
 
 Replies = Mapping[str, "Future[Reply]"]
-"""Futures by host. `result()` may raise VswitchctlError."""
+"""Maps each host name to a future for the host's reply. `result()` may raise VswitchctlError."""
 
 
-logging.getLogger("httpx").setLevel(logging.WARNING)  # it logs each request
+logging.getLogger("httpx").setLevel(logging.WARNING)  # By default, httpx logs every request.
 
 
 class Peers:
-    """Client for all other hosts. Thread-safe. host: the name of this one."""
+    """A thread-safe client for the daemons of all other hosts. `host` is the local host's name."""
 
     def __init__(
         self,
@@ -92,9 +107,10 @@ class Peers:
         pki: Directory,
         addressed: Callable[[], Mapping[str, StoredHost]] | None = None,
     ) -> None:
-        """hosts: returns all hosts in the intent database. pki: this host's certificate.
+        """Create a client that authenticates with the host certificate in the directory `pki`.
 
-        addressed: the same without each host's applied state, and without a wait, as live migration needs it.
+        `hosts` returns all hosts in the intent database. `addressed` returns the same hosts without their
+        applied state. `addressed` must not block, because it is called during live migration.
         """
         self.host = host
         self._hosts = hosts
@@ -104,42 +120,55 @@ class Peers:
         self._threads = ThreadPoolExecutor(AT_ONCE, "peers")
 
     def prepare(self) -> None:
-        """Make the client, which takes longer than a request: so the first one need not wait for it."""
-        with suppress(UserError):  # the request reports it
+        """Create the HTTP client in advance, so that the first request is not delayed.
+
+        Creating the client takes longer than sending a request.
+        """
+        # Ignore a certificate error here, because the first request reports that error.
+        with suppress(UserError):
             self._http()
 
     def known(self) -> Mapping[str, StoredHost]:
-        """Every host in the database by name, this one included. Raises Unreachable."""
+        """Return all hosts in the database by name, including the local host. Raises Unreachable."""
         return self._hosts()
 
     def ask_all(self, question: Question, hosts: Collection[str] | None = None) -> Replies:
-        """Fan a list request out to all other hosts, or these. Raises Unreachable if hosts are unknown."""
-        chosen = self._addressed().keys() - {self.host} if hosts is None else hosts
-        return {host: self._threads.submit(self.ask, host, question) for host in sorted(chosen)}
+        """Send a list request to `hosts` in parallel. The default is all other hosts.
+
+        Raises Unreachable if the hosts cannot be read from the database.
+        """
+        recipients = self._addressed().keys() - {self.host} if hosts is None else hosts
+        return {host: self._threads.submit(self.ask, host, question) for host in sorted(recipients)}
 
     def ask(self, host: str, question: Question) -> Reply:
-        """Request a list and read all of it. Raises Unreachable, and errors of the other daemon."""
-        until = time.monotonic() + WHOLE_SECONDS + question.seconds
-        answer = self.open(host, question)
+        """Request a list from `host` and read the whole reply.
+
+        Raises Unreachable, or the error that the remote daemon reports.
+        """
+        deadline = time.monotonic() + WHOLE_SECONDS + question.seconds
+        response = self.open(host, question)
         try:
-            if answer.is_error:
-                answer.read()
-                raise error_of(answer)
+            if response.is_error:
+                response.read()
+                raise error_of(response)
             content = cast(IO[bytes], SpooledTemporaryFile(IN_MEMORY))  # noqa: SIM115 - it is the result
-            for piece in answer.iter_raw():
-                content.write(piece)
-                if time.monotonic() > until:
+            for chunk in response.iter_raw():
+                content.write(chunk)
+                if time.monotonic() > deadline:
                     raise Unreachable(f"host '{host}' did not finish its reply in time", "request less data")
         except httpx.TransportError as error:
-            raise _unreachable(host, answer.url.netloc.decode(), error) from error
+            raise _unreachable(host, response.url.netloc.decode(), error) from error
         finally:
-            answer.close()
+            response.close()
         content.seek(0)
-        packed = answer.headers.get("content-encoding") == "gzip"
-        return Reply(cast(IO[bytes], gzip.open(content)) if packed else content, _cursor(answer))
+        is_compressed = response.headers.get("content-encoding") == "gzip"
+        return Reply(cast(IO[bytes], gzip.open(content)) if is_compressed else content, _cursor(response))
 
     def open(self, host: str, question: Question) -> httpx.Response:
-        """Send a request and return the response as a stream, to be closed. Raises NotFound, Unreachable."""
+        """Send a request and return the response as a stream, which the caller must close.
+
+        Raises NotFound or Unreachable.
+        """
         address = self._address(host)
         headers = {"accept": LINES, "accept-encoding": "gzip", **question.headers}
         if question.tenant:
@@ -151,7 +180,8 @@ class Peers:
                 question.method, f"https://{address}{question.path}", params=[*query, ("host", host)],
                 headers=headers, content=question.content or None,
                 timeout=httpx.Timeout(question.seconds, connect=CONNECT_SECONDS),
-                extensions={"sni_hostname": host},  # the certificate must have this name, not the address
+                # The certificate is verified against the host name instead of the IP address.
+                extensions={"sni_hostname": host},
             )  # fmt: skip
             return http.send(request, stream=True)
         except UserError as error:
@@ -162,25 +192,29 @@ class Peers:
             raise _unreachable(host, address, error) from error
 
     def close(self) -> None:
-        """Cancel requests that have not started; running ones finish."""
+        """Cancel the requests that have not started, and let the running requests finish."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _address(self, host: str) -> str:
-        known = self._addressed()
-        if host not in known:
+        hosts = self._addressed()
+        if host not in hosts:
             raise NotFound(
                 f"unknown host '{host}'",
-                one_of(host, known, "the hosts are:") or "to list the hosts, run: vswitchctl show hosts",
+                one_of(host, hosts, "the hosts are:") or "to list the hosts, run: vswitchctl show hosts",
             )
-        if not known[host].address:
+        if not hosts[host].address:
             raise Unreachable(
                 f"host '{host}' does not accept requests from other hosts",
                 "set VSWITCHCTL_PEER_LISTEN for the daemon of the remote host",
             )
-        return known[host].address
+        return hosts[host].address
 
     def _client(self) -> httpx.Client:
-        """Raises UserError where this host has no certificate. Open requests of a former client continue."""
+        """Create an HTTPS client that uses this host's current certificate.
+
+        Requests that are running on an earlier client continue. Raises UserError if this host has no
+        certificate.
+        """
         check_private(self._pki.key, "this host's key", "to create the key, run: vswitchctl pki issue")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -196,7 +230,10 @@ class Peers:
 
 
 class Transport(httpx.BaseTransport):
-    """Connections that are given up after DEAD_SECONDS, and others for requests with a long body."""
+    """An HTTP transport with separate connection pools for small and large request bodies.
+
+    Only connections for small bodies are closed if data stays unacknowledged for DEAD_SECONDS.
+    """
 
     def __init__(self, context: ssl.SSLContext) -> None:
         limits = httpx.Limits(keepalive_expiry=IDLE_SECONDS)
@@ -206,9 +243,9 @@ class Transport(httpx.BaseTransport):
         )
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Raises httpx.TransportError."""
-        is_brief = int(request.headers.get("content-length", 0)) <= BRIEF
-        return (self._watched if is_brief else self._patient).handle_request(request)
+        """Send a request through the connection pool for its body size. Raises httpx.TransportError."""
+        is_small = int(request.headers.get("content-length", 0)) <= BRIEF
+        return (self._watched if is_small else self._patient).handle_request(request)
 
     def close(self) -> None:
         self._watched.close()
@@ -225,21 +262,21 @@ def _unreachable(host: str, address: str, error: httpx.TransportError) -> Unreac
 
 
 def _why(error: httpx.TransportError) -> str:
-    refused = cause(error, ssl.SSLCertVerificationError)
-    if refused is not None:
-        return f"this host rejected the certificate of the remote host: {refused.verify_message}"
-    told = cause(error, ssl.SSLError)
-    if told is not None:
-        return ALERTS.get(told.reason, str(told))
+    certificate_error = cause(error, ssl.SSLCertVerificationError)
+    if certificate_error is not None:
+        return f"this host rejected the certificate of the remote host: {certificate_error.verify_message}"
+    tls_error = cause(error, ssl.SSLError)
+    if tls_error is not None:
+        return ALERTS.get(tls_error.reason, str(tls_error))
     if isinstance(error, httpx.TimeoutException):
         return "the request timed out"
     if isinstance(error, httpx.RemoteProtocolError):
         return "the connection was closed without a reply"
-    found = cause(error, OSError)
-    return str(error) if found is None else found.strerror or str(found)
+    os_error = cause(error, OSError)
+    return str(error) if os_error is None else os_error.strerror or str(os_error)
 
 
 def _cursor(answer: httpx.Response) -> str | None:
-    """The cursor in the Link header to the next page (RFC 8288, pagination)."""
+    """Return the cursor of the next page from the response's Link header (RFC 8288), or None."""
     link = answer.links.get("next", {}).get("url")
     return None if link is None else parse_qs(urlsplit(link).query)["cursor"][0]

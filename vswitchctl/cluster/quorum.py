@@ -1,4 +1,4 @@
-"""Ask this host's member of a database cluster whether it hears a majority of the members."""
+"""Check whether this host's database server can reach a majority of the cluster members."""
 
 from __future__ import annotations
 
@@ -11,20 +11,28 @@ from vswitchctl.settings import UNIX
 from vswitchctl.time_scale import scaled
 
 ANSWER_SECONDS = scaled(0.5)
-"""Timeout of the member's answer, which delays the error that quotes it."""
+"""The database server must report its quorum status within this many seconds.
+
+The timeout is short because an error message to the user waits for the result.
+"""
 
 
 def has_lost_quorum(remote: str, database: str) -> bool:
-    """Whether the member at the unix socket `remote` hears no majority. False where it does not answer.
+    """Check whether the database server at the Unix socket `remote` has lost its quorum.
 
-    `connected` in _Server turns false only when an election has failed: up to two election timers until the
-    leader steps down, and two more (raft_run in ovs' ovsdb/raft.c). Silent members are known before.
+    Returns False if the server does not reply.
+
+    This function counts the reachable members, because the column `connected` in the _Server database becomes
+    false only after an election has failed. That takes up to two election timers until the leader steps down,
+    and two more for the election (raft_run in ovsdb/raft.c of Open vSwitch).
     """
     if not remote.startswith(UNIX):
         return False
-    control = Path(remote.removeprefix(UNIX)).with_suffix(".ctl")  # beside the socket, as IntentServer has it
+    # IntentServer creates the control socket next to the database socket.
+    control = Path(remote.removeprefix(UNIX)).with_suffix(".ctl")
     try:
         status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], ANSWER_SECONDS)))
-    except (CallFailed, CallRefused, InternalError):  # it is no cluster, or not started by vswitchctl
+    # The database is not clustered, or vswitchctl did not start the server.
+    except (CallFailed, CallRefused, InternalError):
         return False
     return 2 * sum(member.reachable for member in status.members) <= len(status.members)

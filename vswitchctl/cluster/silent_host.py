@@ -1,4 +1,4 @@
-"""The health of a host whose daemon does not reply."""
+"""Report the health of a host whose daemon does not reply."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parse the output of ovsdb-server's command cluster/status, ovsdb-server(1). Pure."""
+"""Parse the output of the ovsdb-server command cluster/status (see ovsdb-server(1))."""
 
 from __future__ import annotations
 
@@ -9,17 +9,24 @@ from vswitchctl.errors import InternalError
 from vswitchctl.model.views.database import MemberView
 
 SILENT_ELECTIONS = 2
-"""Election timers of silence until a member counts as unreachable: a leader sends three messages in each."""
+"""A member counts as unreachable if it sends no message for this many election timer periods.
+
+A leader sends three messages in each period.
+"""
 
 _SERVER = re.compile(r"(?P<id>[0-9a-f]{4}) \([0-9a-f]{4} at (?P<address>\S+)\)(?P<rest>.*)")
 _SILENCE = re.compile(r"last msg ([0-9]+) ms ago")
 _MATCH = re.compile(r"match_index=([0-9]+)")
 _CONNECTION = re.compile(r"(?<!\()(?:<-|->)([0-9a-f]{4})\b")
-"""A connection of a server. One in parentheses is down."""
+"""This pattern matches a working connection. The output shows broken connections in parentheses."""
 
 
 class RaftStatus(NamedTuple):
-    """Raft state of a server. role: leader, follower or candidate. leader: its address, '' without one."""
+    """The Raft state of a database server.
+
+    `role` is 'leader', 'follower' or 'candidate'. `leader` is the leader's address, or an empty string if the
+    cluster has no leader.
+    """
 
     state: str
     cluster: str
@@ -31,20 +38,20 @@ class RaftStatus(NamedTuple):
 
 
 def parse_status(text: str) -> RaftStatus:
-    """Raises InternalError for an unknown format."""
-    said = dict(re.findall(r"^([A-Z][\w ]+): *(.*)$", text, re.MULTILINE))
-    servers = [found for found in map(_SERVER.fullmatch, map(str.strip, text.splitlines())) if found]
+    """Parse the output of cluster/status. Raises InternalError if the format is unknown."""
+    fields = dict(re.findall(r"^([A-Z][\w ]+): *(.*)$", text, re.MULTILINE))
+    servers = [match for match in map(_SERVER.fullmatch, map(str.strip, text.splitlines())) if match]
     try:
-        first, last = re.findall(r"[0-9]+", said["Log"])
-        leader = _leader(said["Leader"], servers)
+        first, last = re.findall(r"[0-9]+", fields["Log"])
+        leader = _leader(fields["Leader"], servers)
         return RaftStatus(
-            state=said["Status"],
-            cluster=said["Cluster ID"].partition("(")[2].rstrip(")"),
-            role=said["Role"],
-            term=int(said["Term"]),
+            state=fields["Status"],
+            cluster=fields["Cluster ID"].partition("(")[2].rstrip(")"),
+            role=fields["Role"],
+            term=int(fields["Term"]),
             leader=leader,
             entries=int(last) - int(first),
-            members=tuple(sorted((_member(one, said, leader) for one in servers), key=_in_order)),
+            members=tuple(sorted((_member(server, fields, leader) for server in servers), key=_in_order)),
         )
     except (KeyError, ValueError) as error:
         raise InternalError(
@@ -54,12 +61,15 @@ def parse_status(text: str) -> RaftStatus:
 
 
 def _in_order(member: MemberView) -> tuple[int, str]:
-    """Sort key by which 192.0.2.9 comes before 192.0.2.10."""
+    """Return a key that sorts members by address, with 192.0.2.9 before 192.0.2.10."""
     return len(member.address), member.address
 
 
 def _leader(said: str, servers: list[re.Match[str]]) -> str:
-    """The leader's address, '' if unknown. said: 'self', the first digits of a member's id, or 'unknown'."""
+    """Return the leader's address, or an empty string if the leader is unknown.
+
+    `said` is the value of the Leader field: 'self', 'unknown' or the first digits of a member's ID.
+    """
     for server in servers:
         if server["id"] == said or (said == "self" and "(self)" in server["rest"]):
             return server["address"]
@@ -67,28 +77,37 @@ def _leader(said: str, servers: list[re.Match[str]]) -> str:
 
 
 def _member(server: re.Match[str], said: dict[str, str], leader: str) -> MemberView:
-    here = "(self)" in server["rest"]
+    is_local = "(self)" in server["rest"]
     role: Literal["leader", "follower", "unknown"] = "follower" if leader else "unknown"
     return MemberView(
         address=server["address"],
         id=server["id"],
         role="leader" if server["address"] == leader else role,
-        reachable=here or _is_heard(server, said, leader),
-        here=here,
-        behind=0 if here else _behind(server["rest"], said["Log"]),
+        reachable=is_local or _is_heard(server, said, leader),
+        here=is_local,
+        behind=0 if is_local else _behind(server["rest"], said["Log"]),
     )
 
 
 def _behind(rest: str, log: str) -> int:
-    """Log entries that a member lacks, up to the printed end less one. Only a leader prints match_index."""
+    """Return the number of log entries by which a member lags behind the leader.
+
+    The end of the range in `log` is one past the last entry. Only a leader prints match_index, so the result
+    is 0 on other servers.
+    """
     match = _MATCH.search(rest)
     return 0 if match is None else max(0, int(re.findall(r"[0-9]+", log)[1]) - 1 - int(match[1]))
 
 
 def _is_heard(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
-    """Reachable, by the last message to a leader or candidate, or from the leader; else by a connection."""
+    """Check whether the local database server can reach the member `server`.
+
+    A leader or candidate expects regular messages from all members, and a follower only from the leader. If
+    messages are expected, the member's last message must be recent. Otherwise, an open connection to the
+    member is sufficient.
+    """
     silence = _SILENCE.search(server["rest"])
-    asked = said["Role"] in ("leader", "candidate") or server["address"] == leader
-    if asked and silence is not None:
+    expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader
+    if expects_messages and silence is not None:
         return int(silence[1]) < SILENT_ELECTIONS * int(said["Election timer"])
     return server["id"] in _CONNECTION.findall(said["Connections"])
