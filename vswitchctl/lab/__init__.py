@@ -1,1 +1,1 @@
-"""A lab: emulated hosts of a topology, as network namespaces on one machine."""
+"""Run a lab, which emulates the hosts of a topology in namespaces on one computer."""

@@ -1,8 +1,10 @@
-"""Process 1 (init) of a machine of a lab: `python -m vswitchctl.lab.boot DIRECTORY`.
+"""Run the init process (PID 1) of a lab host: `python -m vswitchctl.lab.boot DIRECTORY`.
 
-It makes the machine's namespaces, and is process 1 in them: when it is killed, everything there stops at once
-and the kernel takes apart what there was, as after a power cut. Only DIRECTORY stays, the machine's disk.
-Until then it does nothing but reap. It imports as little as it can, for there is one for each machine.
+The process creates the lab host's namespaces, and then only reaps child processes. Killing the init process
+acts like a power failure: all processes stop at once, and the kernel destroys the namespaces. Only DIRECTORY
+remains, which serves as the lab host's disk.
+
+This module imports as little as possible, because every lab host runs its own init process.
 """
 
 from __future__ import annotations
@@ -18,14 +20,17 @@ from typing import Final
 from vswitchctl.drivers.syscalls import HOST_NAMESPACES, MS_PRIVATE, MS_REC, mount, unshare
 
 LOCK: Final = "running"
-"""The lock file in DIRECTORY, held by process 1: F_GETLK (fcntl(2)) gives the holder's process id, and a lock
-ends with its process, whatever ends that."""
+"""The init process holds a lock on this file in the lab host's directory.
+
+F_GETLK returns the PID of the lock holder (see fcntl(2)). The kernel releases the lock when the process exits
+for any reason.
+"""
 
 COPIED: Final = ("etc", "var")
-"""Directories that start as this machine's, and in which every change is the lab machine's own."""
+"""Each lab host gets a private copy-on-write view of these directories of the real host."""
 
 OWN: Final = ("var/lib/vswitchctl", "etc/vswitchctl")
-"""Directories that start empty: this machine's own topologies, keys and settings are none of the lab's."""
+"""These directories start empty, so a lab cannot see the real host's topologies, keys and settings."""
 
 
 def main() -> None:
@@ -41,14 +46,16 @@ def main() -> None:
         sys.exit(1)
     null = os.open(os.devnull, os.O_RDWR)
     for stream in range(3):
-        os.dup2(null, stream)  # the process that started us reads to the end of these
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so the kernel reaps them: sigaction(2)
+        # The process that started the lab host waits until the standard streams are closed.
+        os.dup2(null, stream)
+    # Ignoring SIGCHLD makes the kernel reap the child processes (see sigaction(2)).
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     while True:
         signal.pause()
 
 
 def _lock(path: Path) -> None:
-    """Ends the process where the lab is taken down at this very moment, or the machine runs already."""
+    """Lock the file `path`, or exit if the lab host is already running or is being deleted."""
     try:
         file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -62,18 +69,20 @@ def _lock(path: Path) -> None:
 def _set_up(directory: Path) -> None:
     mount("none", "/", flags=MS_REC | MS_PRIVATE)  # Later mounts stay in this mount namespace.
     for name in OWN:
-        own = directory / name
-        own.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # Documentation/filesystems/overlayfs.rst, "whiteouts"
-        os.setxattr(own, "trusted.overlay.opaque", b"y")
+        empty_directory = directory / name
+        empty_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        # An opaque directory hides the real host's files (see "whiteouts" in the kernel's
+        # Documentation/filesystems/overlayfs.rst).
+        os.setxattr(empty_directory, "trusted.overlay.opaque", b"y")
     for name in COPIED:
         upper, work = directory / name, directory / f".{name}"
         mount("overlay", f"/{name}", "overlay", f"lowerdir=/{name},upperdir={upper},workdir={work}")
     mount("proc", "/proc", "proc")
-    mount("sysfs", "/sys", "sysfs")  # it shows the devices of the namespace that mounts it
+    mount("sysfs", "/sys", "sysfs")  # A new sysfs mount shows the devices of this network namespace.
     mount("tmpfs", "/run", "tmpfs", "mode=755")
     Path("/run/netns").mkdir()
-    # Where ovs-vsctl(8) and its kin look; a private Open vSwitch is in the run directory of its daemon.
+    # Tools such as ovs-vsctl(8) look for sockets in /run/openvswitch, but the daemon's private Open vSwitch
+    # uses /run/vswitchctl/ovs.
     Path("/run/openvswitch").symlink_to("vswitchctl/ovs")
     socket.sethostname(directory.name)
 

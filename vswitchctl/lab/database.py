@@ -1,7 +1,8 @@
-"""The intent database of a lab: a cluster of its hosts, by TLS over the management network, as anywhere else.
+"""Set up the intent database of a lab.
 
-The authorities' keys are in the lab's directory, and on the first host, where certificates are renewed. Each
-host's certificates are on its disk before it starts.
+Like real hosts, the lab hosts form a cluster that uses TLS on the management network. The CA keys are stored
+in the lab's directory and on the first host, which renews the certificates. Each host's certificates are
+written to its disk before the host starts.
 """
 
 from __future__ import annotations
@@ -15,22 +16,23 @@ from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import make_private
 
 STATE: Final = Path("var/lib/vswitchctl")
-"""`settings.state_dir` of a host, on its disk."""
+"""This path is a lab host's `settings.state_dir`, relative to the root of the host's disk."""
 
 
 INTENT_PORT: Final = 6641
-"""`settings.intent_port`, where members serve other hosts."""
+"""Cluster members serve the database to other hosts on this port (`settings.intent_port`)."""
 
 
 def members(plan: LabPlan) -> tuple[LabHost, ...]:
-    """Hosts with a server of the database, the first of which founds the cluster."""
+    """Return the hosts that run a database server. The first host creates the cluster."""
     return tuple(plan.host(name) for name in plan.members)
 
 
 def environment(plan: LabPlan, host: LabHost) -> dict[str, str]:
-    """Environment of a host's daemon: where the database is, and where to answer other daemons.
+    """Return the environment variables for the daemon of a lab host.
 
-    A member finds its own database by default.
+    The variables set the database address and the address at which the daemon listens for other daemons. A
+    cluster member needs no database address, because it uses its local server by default.
     """
     servers = members(plan)
     peers = {"VSWITCHCTL_PEER_LISTEN": host.management} if len(plan.hosts) > 1 else {}
@@ -41,7 +43,7 @@ def environment(plan: LabPlan, host: LabHost) -> dict[str, str]:
 
 
 def certify(plan: LabPlan, authorities: Path, host: LabHost, machine: Machine) -> None:
-    """Put a host's certificates on its disk where there are none yet. Raises UserError."""
+    """Issue a lab host's missing certificates and write them to its disk. Raises UserError."""
     from vswitchctl.pki.authority import init, issue, place
     from vswitchctl.pki.directory import Directory
 
@@ -51,20 +53,21 @@ def certify(plan: LabPlan, authorities: Path, host: LabHost, machine: Machine) -
     target = machine.directory / STATE / "pki"
     pairs = [(Directory(authorities), Directory(target))]
     if host in members(plan):
-        pairs += [(authority.members, own.members) for authority, own in pairs]
-    for authority, own in pairs:
+        pairs += [(authority.members, host_pki.members) for authority, host_pki in pairs]
+    for authority, host_pki in pairs:
         if not authority.ca.exists():
             init(authority)
-        if not own.certificate.exists():
-            place(own.path, issue(authority, host.name, (host.management,)))
-        if host == members(plan)[0] and not own.ca_key.exists():
-            write_private(own.ca_key, authority.ca_key.read_bytes())
+        if not host_pki.certificate.exists():
+            place(host_pki.path, issue(authority, host.name, (host.management,)))
+        if host == members(plan)[0] and not host_pki.ca_key.exists():
+            write_private(host_pki.ca_key, authority.ca_key.read_bytes())
 
 
 def founding(plan: LabPlan, host: LabHost, machine: Machine) -> tuple[str, ...]:
-    """The command that makes a host a member, () where it is none, or is one already.
+    """Return the command with which a lab host creates or joins the database cluster.
 
-    The first has to be one before others can join it.
+    The result is empty if the host is already a member or is not meant to become a member. The first host
+    must create the cluster before other hosts can join.
     """
     from vswitchctl.drivers.processes.database_file import is_clustered
 

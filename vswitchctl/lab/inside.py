@@ -1,6 +1,6 @@
-"""Runs a command in a machine of a lab, and ends as that does.
+"""Run a command on a lab host, and exit with the command's exit code.
 
-As a program: `python -m vswitchctl.lab.inside DIRECTORY COMMAND...`.
+Usage: `python -m vswitchctl.lab.inside DIRECTORY COMMAND...`.
 """
 
 from __future__ import annotations
@@ -18,23 +18,29 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.lab.machine import Machine
 
 NOT_FOUND: Final = 127
-"""The exit code of a command that is not there, as sh(1) has it."""
+"""Like sh(1), this program uses this exit code if the command does not exist."""
 
 _LEFT_TO_IT: Final = (signal.SIGINT, signal.SIGQUIT)
-"""A terminal sends these to the command, too, which decides what they mean: system(3)."""
+"""These signals are ignored while the command runs, as in system(3).
+
+The terminal also sends the signals to the command, which decides how to handle them.
+"""
 
 _HANDED_ON: Final = (signal.SIGTERM, signal.SIGHUP)
 
 
 def run_inside(machine: Machine, arguments: list[str], environment: Mapping[str, str]) -> int:
-    """Run it with our standard input and output, in the same directory where there is one; its exit code.
+    """Run a command on a lab host and return its exit code.
 
-    128 and the signal's number where a signal ended it. For a process with one thread. Raises UserError.
+    The command inherits the standard streams, and also the working directory if that directory exists on the
+    lab host. If a signal kills the command, the exit code is 128 plus the signal number.
+
+    The calling process must have only one thread. Raises UserError.
     """
-    here = Path.cwd()
+    working_directory = Path.cwd()
     machine.enter()
     try:
-        os.chdir(here)
+        os.chdir(working_directory)
     except OSError:
         os.chdir("/")
     for number in _LEFT_TO_IT:

@@ -1,4 +1,7 @@
-"""A lab: start, break, repair and remove its machines, wires and daemons. Its state is one directory."""
+"""Start and delete a lab, inject faults into its hosts, links and daemons, and repair the faults.
+
+The whole state of a lab is stored in one directory.
+"""
 
 from __future__ import annotations
 
@@ -25,20 +28,24 @@ if TYPE_CHECKING:
     from vswitchctl.lab.wiring import Underlay
 
 LABS: Final = Path("/run/vswitchctl-lab")
-"""A directory for each lab: its plan, the underlay's machine, and under 'hosts' those of the hosts."""
+"""This directory has a subdirectory for each lab.
+
+A lab's subdirectory holds the plan, the disk of the underlay container and, under 'hosts', the disks of the
+lab hosts.
+"""
 
 UNDERLAY: Final = "underlay"
-"""The machine with the wires between hosts, and the physical switches that their uplinks lead to."""
+"""The container with this name emulates the cables and physical switches between the lab hosts."""
 
 API_SOCKET: Final = "/run/vswitchctl/api.sock"
-"""Of a host's daemon, on that host."""
+"""Inside each lab host, the daemon serves its API on this socket."""
 
 Report = Callable[[str, str], None]
-"""Called with a host's name and what it does next; from several threads."""
+"""A progress callback receives a host's name and next step. Several threads may call the callback."""
 
 
 def labs() -> tuple[Lab, ...]:
-    """All labs, incomplete ones too."""
+    """Return all labs, including labs that were not started completely."""
     return tuple(Lab(path.name) for path in sorted(LABS.glob("*")) if path.is_dir())
 
 
@@ -49,7 +56,7 @@ class Lab:
 
     @property
     def plan(self) -> LabPlan:
-        """Raises NotFound where there is no such lab."""
+        """Read the lab's plan from disk. Raises NotFound if the lab does not exist."""
         try:
             return read_plan((self.directory / "plan.json").read_text())
         except FileNotFoundError:
@@ -57,7 +64,10 @@ class Lab:
 
     @property
     def file(self) -> str:
-        """What it was made from; '' where its start was broken off before that was written down."""
+        """Return the path of the topology file from which the lab was created.
+
+        The path is empty if the lab's startup was interrupted before the plan was saved.
+        """
         try:
             return self.plan.file
         except NotFound:
@@ -74,7 +84,8 @@ class Lab:
         return Machine(self.directory / UNDERLAY)
 
     def _underlay(self, plan: LabPlan) -> Underlay:
-        from vswitchctl.lab.wiring import Underlay  # pyroute2 takes longer than what `exec` has to do
+        # This import is deferred because loading pyroute2 takes longer than the rest of `lab exec`.
+        from vswitchctl.lab.wiring import Underlay
 
         return Underlay(plan, self._underlay_machine)
 
@@ -84,13 +95,19 @@ class Lab:
         return Switches(plan, self._underlay_machine)
 
     def environment(self, plan: LabPlan, host: LabHost) -> dict[str, str]:
-        """Environment of a command on a host: ours, without VSWITCHCTL_* of this machine."""
-        kept = {name: value for name, value in os.environ.items() if not name.startswith(PREFIX)}
-        path = os.pathsep.join((str(Path(sys.executable).parent), kept.get("PATH", os.defpath)))
-        return {**kept, "PATH": path, **database.environment(plan, host)}
+        """Return the environment variables for a command on a lab host.
+
+        The command inherits the current environment, except for the real host's VSWITCHCTL_* variables.
+        """
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(PREFIX)}
+        path = os.pathsep.join((str(Path(sys.executable).parent), inherited.get("PATH", os.defpath)))
+        return {**inherited, "PATH": path, **database.environment(plan, host)}
 
     def inside(self, name: str) -> tuple[Machine, dict[str, str]]:
-        """A host's machine, or the underlay's, and the environment of commands there. Raises NotFound."""
+        """Return the container called `name` and the environment for commands that run in it.
+
+        `name` is the name of a lab host, or 'underlay'. Raises NotFound.
+        """
         plan = self.plan
         if name == UNDERLAY and name not in (host.name for host in plan.hosts):
             return self._underlay_machine, self.environment(plan, plan.hosts[0])
@@ -98,9 +115,10 @@ class Lab:
         return self.machine(host), self.environment(plan, host)
 
     def up(self, planned: Callable[[LabPlan | None], LabPlan], report: Report) -> LabPlan:
-        """Start the lab, or what is missing of it.
+        """Start the lab, or start the missing parts of a running lab.
 
-        planned: makes the new plan from the running one, or from None. Raises UserError as that does.
+        `planned` returns the new plan, and may raise UserError. Its argument is the plan of the running lab,
+        or None for a new lab.
         """
         make_private(LABS)
         with exclusive(self.directory):
@@ -112,7 +130,10 @@ class Lab:
         return plan
 
     def fail(self, fault: LabFault) -> None:
-        """Inject a fault. Raises NotFound where it is in force already, UserError."""
+        """Inject a fault into the lab.
+
+        Raises NotFound if the fault targets a program that is already stopped. Also raises UserError.
+        """
         plan = self.plan
         hosts = [plan.host(name) for name in fault.hosts]
         machine = self.machine(hosts[0])
@@ -126,12 +147,16 @@ class Lab:
             machine.kill(fault.kind)
 
     def heal(self, report: Report) -> None:
-        """Repair all faults: start what is missing, plug in pulled wires, let through what was cut."""
+        """Repair all faults: restart stopped hosts and programs, and restore the broken links."""
         with exclusive(self.directory):
             self._complete(self.plan, report)
 
     def _complete(self, plan: LabPlan, report: Report) -> None:
-        """Hosts side by side; but the first one's database has to be a cluster before others can join it."""
+        """Start all parts of the lab that are not running.
+
+        The hosts start in parallel, but the first host creates the database cluster before the other hosts
+        join.
+        """
         self._start(self._underlay_machine, "")
         underlay = self._underlay(plan)
         underlay.lay()
@@ -144,18 +169,18 @@ class Lab:
         _each(plan.hosts, lambda host: self._run_up(plan, host, report))
 
     def _power_on(self, plan: LabPlan, host: LabHost, report: Report) -> None:
-        machine, names = self.machine(host), [f"{one.management} {one.name}\n" for one in plan.hosts]
+        machine, hosts_lines = self.machine(host), [f"{peer.management} {peer.name}\n" for peer in plan.hosts]
         if machine.pid is None:
             report(host.name, "power")
-            more = libvirt.files(host.name, host.management) if plan.libvirt else {}
-            self._start(machine, "".join(names), more)
+            extra_files = libvirt.files(host.name, host.management) if plan.libvirt else {}
+            self._start(machine, "".join(hosts_lines), extra_files)
         else:
-            _add_lines(machine.path("/etc/hosts"), names)
+            _add_lines(machine.path("/etc/hosts"), hosts_lines)
         self._underlay(plan).connect(host, machine)
         self._switches(plan).connect(host, machine)
 
     def _found(self, plan: LabPlan, host: LabHost, report: Report) -> None:
-        """Make a host's database a member of the cluster, where it is to be one."""
+        """Create or join the database cluster on `host`, if the plan lists the host as a member."""
         command = database.founding(plan, host, self.machine(host))
         if command:
             report(host.name, " ".join(command))
@@ -168,32 +193,34 @@ class Lab:
             report(host.name, "libvirtd")
             self._run(plan, host, (*libvirt.START, libvirt.LISTEN), report)
         if "daemon" in machine.processes() and not answers(machine.path(API_SOCKET)):
-            machine.kill("daemon")  # of an interrupted `up`, which cannot report that it is ready
+            # This daemon is left over from an interrupted `vswitchctl up`, and cannot report that it is
+            # ready.
+            machine.kill("daemon")
         if any(_dead(plan, self._host_view(host))):
             self._run(plan, host, ("vswitchctl", "up"), report)
 
     def _run(self, plan: LabPlan, host: LabHost, command: Sequence[str], report: Report) -> None:
-        """Raises UserError where it fails."""
-        said = [""]
+        """Run a command on a lab host and report its output. Raises UserError if the command fails."""
+        output = [""]
 
         def note(line: str) -> None:
-            said.append(line)
+            output.append(line)
             report(host.name, line)
 
         if self.machine(host).run(command, self.environment(plan, host), note):
             raise UserError(
-                f"the command '{' '.join(command)}' failed on host '{host.name}': {said[-1]}",
+                f"the command '{' '.join(command)}' failed on host '{host.name}': {output[-1]}",
                 f"to delete the whole lab, run: vswitchctl lab down {self.name}",
             )
 
     def _start(self, machine: Machine, names: str, more: Mapping[str, str] | None = None) -> None:
         machine.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         localhost = f"127.0.0.1 localhost {machine.name}\n::1 localhost\n"
-        own = {"etc/hosts": localhost + names, "etc/hostname": f"{machine.name}\n"}
-        machine.start({**own, **(more or {})})
+        base_files = {"etc/hosts": localhost + names, "etc/hostname": f"{machine.name}\n"}
+        machine.start({**base_files, **(more or {})})
 
     def view(self) -> LabView:
-        """What is there and what works, as it is now."""
+        """Return the current status of the lab, including its hosts and active faults."""
         try:
             plan = self.plan
         except NotFound:
@@ -208,10 +235,10 @@ class Lab:
 
     def _view(self, plan: LabPlan) -> LabView:
         hosts = tuple(self._host_view(host) for host in plan.hosts)
-        wires: tuple[LabFault, ...] = ()
+        link_faults: tuple[LabFault, ...] = ()
         if self._underlay_machine.pid is not None:
-            wires = (*self._underlay(plan).faults(), *self._switches(plan).faults())
-        faults = (*wires, *(fault for host in hosts for fault in _dead(plan, host)))
+            link_faults = (*self._underlay(plan).faults(), *self._switches(plan).faults())
+        faults = (*link_faults, *(fault for host in hosts for fault in _dead(plan, host)))
         return LabView(name=self.name, file=plan.file, hosts=hosts, faults=faults)
 
     def _host_view(self, host: LabHost) -> LabHostView:
@@ -225,7 +252,10 @@ class Lab:
         )
 
     def down(self) -> None:
-        """Switch everything off and remove the directory, whatever state all that is in. Raises NotFound."""
+        """Stop all lab hosts and delete the lab's directory, even if the lab is broken.
+
+        Raises NotFound if the lab does not exist.
+        """
         if not self.directory.is_dir():
             raise self._absent()
         with exclusive(self.directory):
@@ -239,23 +269,26 @@ class Lab:
 
 
 def _each(hosts: Sequence[LabHost], work: Callable[[LabHost], None]) -> None:
-    """Run work for all hosts in parallel. Raises what the first raised, after the last has ended."""
+    """Call `work` for all hosts in parallel, and wait for every call to finish.
+
+    If any calls fail, the exception of the first failed host in `hosts` is raised.
+    """
     with ThreadPoolExecutor(len(hosts)) as threads:
-        done = [threads.submit(work, host) for host in hosts]
-    for one in done:
-        one.result()
+        futures = [threads.submit(work, host) for host in hosts]
+    for future in futures:
+        future.result()
 
 
 def _add_lines(file: Path, lines: Sequence[str]) -> None:
-    """Add lines that a file of a running machine lacks: hosts that were added later."""
-    there = file.read_text()
-    missing = [line for line in lines if line not in there]
+    """Append the lines that `file` lacks, such as /etc/hosts entries for newly added lab hosts."""
+    content = file.read_text()
+    missing = [line for line in lines if line not in content]
     if missing:
-        file.write_text(there + "".join(missing))
+        file.write_text(content + "".join(missing))
 
 
 def _dead(plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
-    """Faults of a host: what should run there and does not."""
+    """Yield a fault if the lab host is powered off, or else a fault for each stopped program."""
     if host.pid is None:
         yield LabFault(kind="host", hosts=(host.name,))
         return

@@ -1,4 +1,4 @@
-"""A libvirtd for each machine of a lab, with live migration between them."""
+"""Configure libvirtd on each lab host, so that VMs can live-migrate between the lab hosts."""
 
 from __future__ import annotations
 
@@ -11,9 +11,14 @@ SOCKET: Final = "/run/libvirt/libvirt-sock"
 START: Final = ("libvirtd", "--daemon", "--pid-file=/run/libvirtd.pid")
 
 LISTEN: Final = "--listen"
-"""For other machines, too. It fails on one with no address but loopback's: getaddrinfo(3), AI_ADDRCONFIG."""
+"""This option makes libvirtd accept connections from other hosts.
 
-# Only the lab's machines reach the management network, and root on one of them is root on all.
+With this option, libvirtd fails on a host that has only loopback addresses (see AI_ADDRCONFIG in
+getaddrinfo(3)).
+"""
+
+# Authentication is disabled because only lab hosts can reach the management network, and root on one lab host
+# is already root on all lab hosts.
 _LIBVIRTD: Final = """\
 host_uuid = "{uuid}"
 listen_tls = 0
@@ -33,19 +38,22 @@ namespaces = []
 stdio_handler = "file"
 remember_owner = 0
 """
-"""For a libvirtd without systemd, cgroups and virtlogd beside it."""
+"""This qemu.conf lets libvirtd run without systemd, cgroups and virtlogd."""
 
 _OWNER: Final = "libvirt-qemu"
-"""Debian's libvirt looks for this user and group, though qemu.conf names others."""
+"""Debian's libvirt looks up this user and group, even if qemu.conf names a different user and group."""
 
 
 def files(name: str, address: str) -> dict[str, str]:
-    """Files for the machine's disk, by path. address: where libvirtd listens for the others."""
-    own = uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.{address}")
+    """Return the path and content of each file that libvirtd needs on a lab host.
+
+    `address` is the IP address at which libvirtd listens for other hosts.
+    """
+    host_uuid = uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.{address}")
     return {
-        "etc/libvirt/libvirtd.conf": _LIBVIRTD.format(uuid=own, address=address),
+        "etc/libvirt/libvirtd.conf": _LIBVIRTD.format(uuid=host_uuid, address=address),
         "etc/libvirt/qemu.conf": QEMU,
-        "var/log/libvirt/libvirtd.log": "",  # it makes no directory for that
+        "var/log/libvirt/libvirtd.log": "",  # libvirtd does not create its log directory.
         "var/lib/libvirt/boot/.keep": "",  # virt-install --cloud-init writes its seed into this directory.
         "etc/passwd": _with(Path("/etc/passwd"), f"{_OWNER}:x:64055:64055::/:/bin/false"),
         "etc/group": _with(Path("/etc/group"), f"{_OWNER}:x:64055:"),

@@ -1,6 +1,7 @@
-"""A machine of a lab, from outside: start it, cut its power, run commands in it, list its daemons.
+"""Control a lab host from outside: start it, power it off, run commands and list its daemons.
 
-Its first process (`boot.py`) is identified by the lock that it holds: a reused process id is no danger.
+The host's init process (`boot.py`) is identified by a file lock that the process holds. A reused PID
+therefore cannot be mistaken for the init process.
 """
 
 from __future__ import annotations
@@ -26,17 +27,17 @@ from vswitchctl.lab.boot import COPIED, LOCK
 from vswitchctl.time_scale import scaled
 
 KILL_SECONDS: Final = scaled(30.0)
-"""How long the kernel may take to end all processes of a machine."""
+"""The kernel has this many seconds to terminate all processes of a lab host."""
 
 REAP_SECONDS: Final = scaled(2.0)
-"""How long it may take until an ended process is reaped."""
+"""A terminated process is expected to be reaped within this many seconds."""
 
 _FLOCK: Final = struct.Struct("hhqqi")
-"""struct flock: type, whence, start, length, process id; fcntl(2)."""
+"""This is the layout of struct flock in fcntl(2): type, whence, start, length and PID."""
 
 
 class Daemon(NamedTuple):
-    """pidfile: inside the machine."""
+    """A daemon that runs on a lab host. `pidfile` is a path inside the lab host."""
 
     program: str
     pidfile: Path
@@ -51,14 +52,17 @@ DAEMONS: Final = {
 
 
 class First(NamedTuple):
-    """Process 1 of a machine, as it is known here."""
+    """The init process of a lab host, as seen from the caller's PID namespace."""
 
     pid: int
     pidfd: int
 
 
 class _Process(NamedTuple):
-    """One of a machine's. inside: its process id there. runs: it is no zombie."""
+    """A process that belongs to a lab host.
+
+    `inside` is the PID in the lab host's namespace. `runs` is false if the process is a zombie or dead.
+    """
 
     pid: int
     inside: int | None
@@ -67,7 +71,10 @@ class _Process(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """directory: its disk; the last part of the path is the machine's name."""
+    """A container that emulates a lab host or the lab's underlay network.
+
+    `directory` serves as the container's disk. The last component of that path is the container's name.
+    """
 
     directory: Path
 
@@ -77,14 +84,17 @@ class Machine:
 
     @property
     def pid(self) -> int | None:
-        """Its first process, None where it is off. Raises Conflict where that is in another PID namespace."""
+        """Return the PID of the lab host's init process, or None if the host is powered off.
+
+        Raises Conflict if the init process is not visible in the caller's PID namespace.
+        """
         try:
             file = os.open(self.directory / LOCK, os.O_RDWR | os.O_CLOEXEC)
         except FileNotFoundError:
             return None
         try:
-            question = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
-            kind, *_, holder = _FLOCK.unpack(fcntl.fcntl(file, fcntl.F_GETLK, question))
+            lock_query = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+            kind, *_, holder = _FLOCK.unpack(fcntl.fcntl(file, fcntl.F_GETLK, lock_query))
         finally:
             os.close(file)
         if kind == fcntl.F_UNLCK:
@@ -98,14 +108,16 @@ class Machine:
 
     @contextmanager
     def process(self) -> Iterator[First]:
-        """Its first process. Raises NotFound where it is off."""
+        """Yield the lab host's init process. Raises NotFound if the host is powered off."""
         while (pid := self.pid) is not None:
             try:
                 handle = os.pidfd_open(pid)
             except ProcessLookupError:
                 continue
             try:
-                if self.pid == pid:  # it held the lock before and after: the handle is its own
+                # If the PID held the lock both before and after pidfd_open, the handle refers to the init
+                # process.
+                if self.pid == pid:
                     yield First(pid, handle)
                     return
             finally:
@@ -118,19 +130,23 @@ class Machine:
         )
 
     def start(self, files: Mapping[str, str]) -> None:
-        """Switch it on where it is off; with `files` ('etc/hosts') on its disk. Raises UserError."""
+        """Write `files` to the lab host's disk and start the host, unless it is already running.
+
+        `files` maps relative paths such as 'etc/hosts' to their content. Raises UserError.
+        """
         if self.pid is not None:
             return
         for name in COPIED:
             (self.directory / name).mkdir(exist_ok=True)
-            shutil.rmtree(self.directory / f".{name}", ignore_errors=True)  # overlayfs wants it empty
+            # overlayfs requires an empty work directory.
+            shutil.rmtree(self.directory / f".{name}", ignore_errors=True)
             (self.directory / f".{name}").mkdir()
         for path, text in files.items():
             (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
             (self.directory / path).write_text(text)
         (self.directory / LOCK).touch(0o600)
         command = [sys.executable, "-Pm", "vswitchctl.lab.boot", str(self.directory)]
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -138,20 +154,24 @@ class Machine:
             start_new_session=True,
             check=False,
         )
-        if done.stderr or done.returncode:
-            said = done.stderr.strip().splitlines() or [f"exit code {done.returncode}"]
-            raise UserError(f"lab host '{self.name}' did not start: {said[-1]}")
+        if result.stderr or result.returncode:
+            error_lines = result.stderr.strip().splitlines() or [f"exit code {result.returncode}"]
+            raise UserError(f"lab host '{self.name}' did not start: {error_lines[-1]}")
 
     def cut_power(self) -> None:
-        """End everything in it at once; returns once it has ended. Raises UserError where it does not."""
-        with suppress(NotFound), self.process() as first:
-            signal.pidfd_send_signal(first.pidfd, signal.SIGKILL)
+        """Kill all processes of the lab host at once, and wait until they have exited.
+
+        Raises UserError if processes are still running after the timeout.
+        """
+        with suppress(NotFound), self.process() as init:
+            signal.pidfd_send_signal(init.pidfd, signal.SIGKILL)
             poll = select.poll()
-            poll.register(first.pidfd, select.POLLIN)
-            # It is gone once all others were reaped. Processes that entered from here are reaped here:
-            # in some containers never.
+            poll.register(init.pidfd, select.POLLIN)
+            # The init process exits only after all other processes have been reaped. Processes that entered
+            # the lab host from outside are reaped outside, which some containers never do. Zombies therefore
+            # count as exited.
             for seconds in (REAP_SECONDS, KILL_SECONDS):
-                if poll.poll(seconds * 1000) or not any(one.runs for one in _processes(first.pid)):
+                if poll.poll(seconds * 1000) or not any(process.runs for process in _processes(init.pid)):
                     return
             raise UserError(
                 (
@@ -162,9 +182,9 @@ class Machine:
             )
 
     def remove(self) -> None:
-        """End everything in it, and let nothing start there any more; its directory may be deleted then.
+        """Power off the lab host and prevent it from restarting, so that its directory can be deleted.
 
-        Raises UserError where it does not end.
+        Raises UserError if the host's processes do not exit.
         """
         try:
             file = os.open(self.directory / LOCK, os.O_RDWR | os.O_CLOEXEC)
@@ -173,7 +193,8 @@ class Machine:
         try:
             while True:
                 self.cut_power()
-                # One that is being started right now has no lock yet, and ends when it does not get it.
+                # An init process that is just starting has no lock yet. Taking the lock here makes that
+                # process exit.
                 with suppress(BlockingIOError):
                     fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     break
@@ -182,17 +203,20 @@ class Machine:
             os.close(file)
 
     def enter(self) -> None:
-        """Move this process, which may have no other thread, into it; its children are there entirely.
+        """Move the calling process, which must have only one thread, into the lab host's namespaces.
 
-        Raises NotFound where it is off.
+        The PID namespace applies only to new child processes. Raises NotFound if the host is powered off.
         """
-        with self.process() as first:
-            setns(first.pidfd, HOST_NAMESPACES)
+        with self.process() as init:
+            setns(init.pidfd, HOST_NAMESPACES)
 
     def run(
         self, arguments: Sequence[str], environment: Mapping[str, str], report: Callable[[str], None]
     ) -> int:
-        """Run a command in it; its exit code. report: called with each line that it prints."""
+        """Run a command on the lab host and return its exit code.
+
+        `report` is called with each line that the command prints.
+        """
         with subprocess.Popen(
             [sys.executable, "-Pm", "vswitchctl.lab.inside", str(self.directory), *arguments],
             env=environment,
@@ -206,24 +230,29 @@ class Machine:
         return process.returncode
 
     def path(self, inside: str) -> Path:
-        """Where a file of it is found from here, also one under its /run. Raises NotFound where it is off."""
+        """Translate a path inside the lab host to a path that the caller can open.
+
+        This also works for files under the lab host's /run. Raises NotFound if the host is powered off.
+        """
         pid = self.pid
         if pid is None:
             raise self._off()
         return Path(f"/proc/{pid}/root{inside}")
 
     def processes(self) -> dict[str, int]:
-        """Which of DAEMONS run, with their process ids on this machine."""
+        """Return the daemons that run on the lab host, with their PIDs in the caller's namespace."""
         pid = self.pid
         if pid is None:
             return {}
         root = Path(f"/proc/{pid}/root")
-        found = ((name, read_pid(one.pidfile, one.program, root)) for name, one in DAEMONS.items())
-        outside = {one.inside: one.pid for one in _processes(pid)}
-        return {name: outside[own] for name, own in found if own in outside}
+        inner_pids = (
+            (name, read_pid(daemon.pidfile, daemon.program, root)) for name, daemon in DAEMONS.items()
+        )
+        outer_pids = {process.inside: process.pid for process in _processes(pid)}
+        return {name: outer_pids[inner_pid] for name, inner_pid in inner_pids if inner_pid in outer_pids}
 
     def kill(self, daemon: str) -> None:
-        """End one of DAEMONS as a crash does. Raises NotFound where it does not run."""
+        """Kill a daemon to simulate a crash. Raises NotFound if the daemon is not running."""
         while (pid := self.processes().get(daemon)) is not None:
             with suppress(ProcessLookupError):
                 handle = os.pidfd_open(pid)
@@ -241,18 +270,19 @@ class Machine:
 
 
 def _processes(first: int) -> Iterator[_Process]:
-    """Those in the namespace of a machine's first process, but for that one."""
+    """Yield all other processes in the PID namespace of the init process whose PID is `first`."""
     with suppress(FileNotFoundError, ProcessLookupError):
-        home = Path(f"/proc/{first}/ns/pid").stat().st_ino
+        namespace_inode = Path(f"/proc/{first}/ns/pid").stat().st_ino
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit() and int(entry.name) != first:
-                # A container's first process may be closed even to root, and is no machine's.
+                # Even root may be denied access to the init process of the container that runs the lab. That
+                # process belongs to no lab host, so it can be skipped.
                 with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
-                    if (entry / "ns" / "pid").stat().st_ino == home:
+                    if (entry / "ns" / "pid").stat().st_ino == namespace_inode:
                         yield _process(int(entry.name), (entry / "status").read_text())
 
 
 def _process(pid: int, status: str) -> _Process:
-    """status: of proc(5)."""
+    """Parse `status`, which is the content of /proc/PID/status (see proc(5))."""
     values = dict(line.split(":", 1) for line in status.splitlines())
     return _Process(pid, int(values["NSpid"].split()[-1]), values["State"].split()[0] not in ("Z", "X"))

@@ -1,4 +1,4 @@
-"""The plan of a lab: machines, wires and addresses for the hosts of a topology."""
+"""Plan the containers, links and addresses that a lab needs to emulate the hosts of a topology."""
 
 from __future__ import annotations
 
@@ -16,46 +16,59 @@ from vswitchctl.model.topology import Host, Topology, Uplink
 from vswitchctl.topology.graph.paths import wires
 
 PhysicalSwitch = tuple[tuple[str, str], ...]
-"""(host, device) of each port."""
+"""A physical switch is described by one (host, device) pair for each of its ports."""
 
 
 def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[PhysicalSwitch, ...]:
-    """One switch for all physical LANs that share an uplink; none for a LAN that one host alone leads to.
+    """Return the physical switches that the lab must emulate for the topology's LANs.
 
-    devices: host -> the one towards the other hosts. An uplink by that is plugged in already.
+    LANs that share an uplink share one switch. A LAN that is connected to only one host gets no switch.
+
+    `devices` maps each host to its underlay device. An underlay device gets no switch port, because it is
+    already connected to the underlay.
     """
-    lans, places = wires(topology).lans, placement(topology)
-    joined = nx.Graph((uplink, lan) for uplinks in lans.values() for uplink, lan in uplinks.items())
-    found = []
-    for group in nx.connected_components(joined):
+    lans, node_hosts = wires(topology).lans, placement(topology)
+    graph = nx.Graph((uplink, lan) for uplinks in lans.values() for uplink, lan in uplinks.items())
+    switches = []
+    for group in nx.connected_components(graph):
         uplinks = {name: node for name in group if isinstance(node := topology.nodes.get(name), Uplink)}
-        ports = {(places[name], device) for name, node in uplinks.items() for device in node.interfaces}
-        found.append(tuple(sorted(ports - devices.items())))
-    return tuple(sorted(filter(None, found)))
+        ports = {(node_hosts[name], device) for name, node in uplinks.items() for device in node.interfaces}
+        switches.append(tuple(sorted(ports - devices.items())))
+    return tuple(sorted(filter(None, switches)))
 
 
 UNDERLAY_DEVICE: Final = "eth1"
-"""The device towards other hosts, where the file names none."""
+"""A lab host's underlay device has this name, unless the topology file sets another name."""
 
 LONE_HOST: Final = "hv1"
-"""The host of a file that names none."""
+"""If the topology file declares no hosts, the lab has a single host with this name."""
 
 MANAGEMENT: Final = ("169.254.0.0/16", "198.18.0.0/15", "100.64.0.0/10")
-"""For the management network, the first that the file's hosts leave free: RFC 3927, RFC 2544, RFC 6598."""
+"""The management network uses the first of these subnets that the hosts do not already use.
+
+The subnets are reserved by RFC 3927, RFC 2544 and RFC 6598.
+"""
 
 SPARE_PREFIX: Final = {4: 24, 6: 64}
-"""Of addresses that the file gives without one: at most that long, and less until all are in one subnet."""
+"""These are the default prefix lengths, by IP version, for host addresses without a prefix.
+
+The prefix is shortened until all such addresses are in one subnet.
+"""
 
 _Address = IPv4Address | IPv6Address
 
 
 @dataclass(frozen=True, slots=True)
 class LabHost:
-    """One machine. number: from 1, which its ends of wires in the underlay are called by.
+    """The planned configuration of one lab host.
 
-    device, mtu: towards other hosts. address: with its prefix, what their tunnels go to.
-    configured: whether the lab gives the device its address and routes, as a machine's own set-up would;
-    else vswitchctl does. segment: the number of its wire's bridge. management: its address, without a prefix.
+    - `number` counts from 1, and is part of the names of the host's ports in the underlay.
+    - `device` and `mtu` describe the underlay device, which connects the host to the other hosts.
+    - `address` is the host's tunnel address, with its prefix length.
+    - `configured` is true if the lab sets the device's address and routes, as the operating system of a real
+      host would. Otherwise, vswitchctl sets the address and routes.
+    - `segment` is the number of the underlay bridge to which the device is connected.
+    - `management` is the host's management address, without a prefix length.
     """
 
     name: str
@@ -71,16 +84,19 @@ class LabHost:
 
     @property
     def ip(self) -> str | None:
-        """`address` without its prefix."""
+        """Return the host's underlay address without the prefix length."""
         return None if self.address is None else self.address.partition("/")[0]
 
 
 @dataclass(frozen=True, slots=True)
 class LabPlan:
-    """segments: of each bridge of the underlay, the addresses by which it routes to the others, with prefix.
+    """The planned hosts and networks of a lab.
 
-    file: what the lab was made from, as a whole path. libvirt: whether every host has a libvirtd.
-    members: names of the hosts with a server of the intent database. switches: what uplinks to LANs lead to.
+    - `file` is the absolute path of the topology file.
+    - `libvirt` is true if every host runs libvirtd.
+    - `segments` lists the gateway addresses, with prefix lengths, of each underlay bridge.
+    - `members` names the hosts that run a server of the intent database.
+    - `switches` lists the emulated physical switches that connect uplinks to LANs.
     """
 
     name: str
@@ -93,7 +109,7 @@ class LabPlan:
     switches: tuple[PhysicalSwitch, ...] = ()
 
     def host(self, name: str) -> LabHost:
-        """Raises NotFound."""
+        """Return the lab host called `name`. Raises NotFound if the lab has no such host."""
         for host in self.hosts:
             if host.name == name:
                 return host
@@ -105,14 +121,14 @@ class LabPlan:
 
 
 def read_plan(text: str) -> LabPlan:
-    """What `to_json` wrote."""
+    """Parse a plan from the JSON text that `LabPlan.to_json` produced."""
     data: dict[str, Any] = json.loads(text)
     hosts = (
         LabHost(**{**host, "routes": tuple((to, via) for to, via in host["routes"])})
         for host in data.pop("hosts")
     )
     segments = tuple(tuple(gateways) for gateways in data.pop("segments"))
-    switches = tuple(tuple((host, device) for host, device in one) for one in data.pop("switches", ()))
+    switches = tuple(tuple((host, device) for host, device in switch) for switch in data.pop("switches", ()))
     plan = LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, **{"members": (), **data})
     names = [host.name for host in plan.hosts]
     return replace(plan, members=tuple(data.get("members") or _members(names, ())))
@@ -121,14 +137,17 @@ def read_plan(text: str) -> LabPlan:
 def plan_lab(
     topology: Topology, name: str, file: str, *, libvirt: bool = False, running: LabPlan | None = None
 ) -> LabPlan:
-    """running: the lab that is to be extended; its hosts keep their numbers, addresses and roles.
+    """Plan a lab for the hosts of a topology.
 
-    Raises UserError where the hosts of the file leave no addresses for the management network, and where the
-    running lab cannot become this one.
+    `running` is the plan of an existing lab to extend. The existing hosts keep their numbers, addresses and
+    roles.
+
+    Raises UserError if no subnet is free for the management network, or if the running lab cannot be changed
+    to match the topology.
     """
     given = topology.hosts or {LONE_HOST: Host()}
-    known = [host.name for host in running.hosts] if running is not None else []
-    declared = {**{host: given[host] for host in known if host in given}, **given}
+    running_hosts = [host.name for host in running.hosts] if running is not None else []
+    declared = {**{host: given[host] for host in running_hosts if host in given}, **given}
     addresses = _with_prefixes(declared)
     subnets = list(dict.fromkeys(str(ip_interface(text).network) for text in addresses.values()))
     management = _management_network(declared, addresses.values())
@@ -149,8 +168,8 @@ def plan_lab(
         )
         for number, (host, given) in enumerate(declared.items(), 1)
     )
-    new = [host for host in declared if host not in known]
-    members = _members(new, running.members if running is not None else ())
+    new_hosts = [host for host in declared if host not in running_hosts]
+    members = _members(new_hosts, running.members if running is not None else ())
     switches = physical_switches(topology, {host.name: host.device for host in hosts})
     segments = _segments(subnets, hosts)
     plan = LabPlan(name, file, libvirt, hosts, segments, management.prefixlen, members, switches)
@@ -160,40 +179,41 @@ def plan_lab(
 
 
 def _members(new: Sequence[str], running: tuple[str, ...]) -> tuple[str, ...]:
-    """Hosts with a server of the intent database: of three one may be lost, of five two.
+    """Choose the one, three or five hosts that run a server of the intent database.
 
-    A host that runs keeps its role, so that its daemon goes on.
+    Three members survive the loss of one host, and five members survive the loss of two hosts. A running host
+    keeps its role, so that its daemon needs no restart.
     """
-    found = (*running, *new)
-    return found[: max(count for count in (1, 3, 5) if count <= max(len(found), 1))]
+    candidates = (*running, *new)
+    return candidates[: max(count for count in (1, 3, 5) if count <= max(len(candidates), 1))]
 
 
 def _refuse_changes(running: LabPlan, plan: LabPlan) -> None:
-    """Raises UserError where more than new hosts makes a plan differ from the lab that runs."""
-    again = f"run 'vswitchctl lab down {running.name}' and then 'vswitchctl lab up'"
+    """Raise UserError if `plan` changes the running lab in any way other than adding hosts."""
+    recreate_hint = f"run 'vswitchctl lab down {running.name}' and then 'vswitchctl lab up'"
     hosts = {host.name: host for host in plan.hosts}
-    gone = [host.name for host in running.hosts if host.name not in hosts]
-    if gone:
+    removed = [host.name for host in running.hosts if host.name not in hosts]
+    if removed:
         raise UserError(
             (
-                f"the running lab '{running.name}' has host '{gone[0]}', but the topology file does not "
+                f"the running lab '{running.name}' has host '{removed[0]}', but the topology file does not "
                 "contain that host"
             ),
             (
                 "to keep the host running without its networks, run 'vswitchctl lab exec "
                 f"{running.name} {plan.hosts[0].name} vswitchctl apply {plan.file}'. To delete the "
-                f"host, recreate the lab: {again}"
+                f"host, recreate the lab: {recreate_hint}"
             ),
         )
     if running.libvirt and not plan.libvirt:
         raise UserError(
             f"lab '{running.name}' was started with the option --libvirt",
-            f"repeat the command with --libvirt, or {again}",
+            f"repeat the command with --libvirt, or {recreate_hint}",
         )
     if plan.libvirt and not running.libvirt:
         raise UserError(
             f"lab '{running.name}' was started without the option --libvirt",
-            f"repeat the command without --libvirt, or {again}",
+            f"repeat the command without --libvirt, or {recreate_hint}",
         )
     for host in running.hosts:
         if host != hosts[host.name]:
@@ -202,42 +222,45 @@ def _refuse_changes(running: LabPlan, plan: LabPlan) -> None:
                     f"cannot change the running lab '{running.name}': the address, device, MTU or routes of "
                     f"host '{host.name}' have changed in the topology file"
                 ),
-                again,
+                recreate_hint,
             )
     if len(running.hosts) == 1 < len(plan.hosts):
         raise UserError(
             f"lab '{running.name}' was created for a single host, so other hosts cannot join its database",
-            again,
+            recreate_hint,
         )
 
 
 def _with_prefixes(hosts: dict[str, Host]) -> dict[str, str]:
-    """Host -> its address with a prefix. Those given without are taken to be in one subnet."""
-    given = {name: host.address for name, host in hosts.items() if host.address is not None}
-    bare = [ip_address(text) for text in given.values() if "/" not in text]
+    """Return the address of each host with a prefix length.
+
+    All addresses that were given without a prefix length are assumed to be in one subnet.
+    """
+    addresses = {name: host.address for name, host in hosts.items() if host.address is not None}
+    bare = [ip_address(text) for text in addresses.values() if "/" not in text]
     prefixes = {version: _common(version, bare) for version in (4, 6)}
     return {
         name: text if "/" in text else f"{text}/{prefixes[ip_address(text).version]}"
-        for name, text in given.items()
+        for name, text in addresses.items()
     }
 
 
 def _common(version: int, addresses: Iterable[_Address]) -> int:
-    own = [address for address in addresses if address.version == version]
+    matching_addresses = [address for address in addresses if address.version == version]
     prefix = SPARE_PREFIX[version]
-    while len({ip_network((address, prefix), strict=False) for address in own}) > 1:
+    while len({ip_network((address, prefix), strict=False) for address in matching_addresses}) > 1:
         prefix -= 1
     return prefix
 
 
 def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any:
-    taken = [ip_interface(text).network for text in addresses]
-    taken += [
+    used_subnets = [ip_interface(text).network for text in addresses]
+    used_subnets += [
         ip_network(route.to) for host in hosts.values() for route in host.routes if route.to[-2:] != "/0"
     ]
     for text in MANAGEMENT:
         network = ip_network(text)
-        if not any(network.version == other.version and network.overlaps(other) for other in taken):
+        if not any(network.version == subnet.version and network.overlaps(subnet) for subnet in used_subnets):
             return network
     raise UserError(
         (
@@ -252,9 +275,12 @@ def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any
 
 
 def _segments(subnets: list[str], hosts: tuple[LabHost, ...]) -> tuple[tuple[str, ...], ...]:
-    """A bridge for each subnet. A next hop that is no host of the file is the underlay's own router."""
-    own = {str(ip_interface(host.address).ip) for host in hosts if host.address is not None}
-    hops = dict.fromkeys(via for host in hosts for _, via in host.routes if via not in own)
+    """Return the gateway addresses for the underlay bridge of each subnet.
+
+    If the next hop of a host's route is not a lab host, the underlay acts as the router with that address.
+    """
+    host_addresses = {str(ip_interface(host.address).ip) for host in hosts if host.address is not None}
+    hops = dict.fromkeys(via for host in hosts for _, via in host.routes if via not in host_addresses)
     return tuple(tuple(_inside(hops, subnet)) for subnet in subnets) or ((),)
 
 

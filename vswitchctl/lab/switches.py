@@ -1,6 +1,6 @@
-"""Physical switches of a lab: Linux bridges that learn, on the machine of the underlay.
+"""Emulate the physical switches of a lab with learning Linux bridges in the underlay container.
 
-The hosts' uplinks are veth pairs into them. They pass VLAN tags on as they are.
+Each uplink of a lab host is a veth pair that ends at a bridge. The bridges forward VLAN tags unchanged.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from vswitchctl.lab.wiring import lay_bridge, network_of, within
 
 
 class Switches:
-    """Thread-safe and idempotent: what is there stays."""
+    """Manages the emulated physical switches of a lab. All methods are thread-safe and idempotent."""
 
     def __init__(self, plan: LabPlan, machine: Machine) -> None:
         self._plan, self._machine = plan, machine
 
     def lay(self) -> None:
-        """The switches, with every uplink that was pulled."""
+        """Create the missing switches, and reconnect every unplugged uplink."""
         within(self._machine, self._lay)
 
     def _lay(self) -> None:
@@ -39,27 +39,27 @@ class Switches:
                 _plug(port, switch)
 
     def connect(self, host: LabHost, machine: Machine) -> None:
-        """Plug in the uplinks of a host."""
+        """Connect the uplinks of a lab host to their switches."""
         for port, switch, device in self._ports(host):
             if within(machine, partial(_lacks, device)):
                 within(self._machine, partial(_remove, port))
-                with network_of(self._machine) as far:
-                    within(machine, partial(_make, device, port, host.mtu, far))
+                with network_of(self._machine) as underlay_namespace:
+                    within(machine, partial(_make, device, port, host.mtu, underlay_namespace))
             within(self._machine, partial(_plug, port, switch))
 
     def _ports(self, host: LabHost) -> Iterator[tuple[str, str, str]]:
-        """(its name, its switch, the device of the host that is plugged in) of each port."""
-        own = (
+        """Yield (port name, switch name, host device) for each uplink of a lab host."""
+        uplinks = (
             (_switch(number), device)
             for number, switch in enumerate(self._plan.switches)
             for name, device in switch
             if name == host.name
         )
-        for number, (switch, device) in enumerate(own):
+        for number, (switch, device) in enumerate(uplinks):
             yield f"uplink{host.number}-{number}", switch, device
 
     def fail(self, host: LabHost) -> None:
-        """Unplug the uplinks of a host. Raises UserError where it has none."""
+        """Unplug the uplinks of a lab host. Raises UserError if the host has no uplinks."""
         ports = [port for port, _, _ in self._ports(host)]
         if not ports:
             raise UserError(
@@ -69,7 +69,10 @@ class Switches:
         within(self._machine, partial(_pull, ports))
 
     def faults(self) -> tuple[LabFault, ...]:
-        """Uplinks that were pulled. Raises NotFound where the switches are off."""
+        """Return a fault for each lab host that has an unplugged uplink.
+
+        Raises NotFound if the underlay container is not running.
+        """
         down = within(self._machine, _down) if self._plan.switches else frozenset()
         hosts = (host for host in self._plan.hosts if any(port in down for port, _, _ in self._ports(host)))
         return tuple(LabFault(kind="uplink", hosts=(host.name,)) for host in hosts)
@@ -105,10 +108,12 @@ def _make(device: str, port: str, mtu: int, far: int) -> None:
 
 def _plug(port: str, switch: str) -> None:
     with IPRoute() as links:
-        for index in links.link_lookup(ifname=port):  # none where the machine is off
+        # The port does not exist while its lab host is powered off.
+        for index in links.link_lookup(ifname=port):
             links.link("set", index=index, master=_index(links, switch), state="up")
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-                # A network card sends whole checksums, and a userspace datapath at the other end wants them.
+                # Disable checksum offload, so that the port sends complete checksums like a real network
+                # card. A userspace datapath on the lab host needs complete checksums.
                 kernel.set_tx_checksum(any_socket.fileno(), port, False)
 
 

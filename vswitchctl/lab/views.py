@@ -1,4 +1,4 @@
-"""Views of labs: frozen pydantic models. No I/O."""
+"""Define the frozen pydantic models that report the status of a lab."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ FaultKind = Literal["link", "mgmt", "uplink", "host", "daemon", "ovs", "db", "li
 
 
 class LabFault(BaseModel):
-    """Something that does not work. hosts: two where nothing passes between them, else one."""
+    """A fault in a lab.
+
+    `hosts` names the affected host, or two hosts if the traffic between them is blocked.
+    """
 
     model_config = ConfigDict(frozen=True)
 
@@ -19,7 +22,10 @@ class LabFault(BaseModel):
 
 
 class LabHostView(BaseModel):
-    """A machine. Process ids are this machine's; null where that does not run."""
+    """The status of one lab host.
+
+    Process IDs belong to the real host's PID namespace, and are None for programs that are not running.
+    """
 
     model_config = ConfigDict(frozen=True)
 
@@ -36,7 +42,7 @@ class LabHostView(BaseModel):
 
 
 class LabView(BaseModel):
-    """A lab. unknown: why no more is known of it, '' where all is."""
+    """The status of a lab. If the status cannot be determined, `unknown` holds the reason."""
 
     model_config = ConfigDict(frozen=True)
 

@@ -1,8 +1,8 @@
-"""The underlay of a lab: wires (veth pairs), bridges and a router on a machine of its own, and link faults.
+"""Build the underlay of a lab from veth pairs, Linux bridges and a router, and inject link faults.
 
-Every machine has two wires: towards the other hosts, and to the management network. The far end of each is in
-a Linux bridge. That is on a machine of its own: where this one has Docker, its rules are for bridged packets,
-too, and would pass ARP and drop IP.
+Each lab host has one link to the underlay and one link to the management network. Both links end at Linux
+bridges in a separate underlay container. The bridges cannot be on the real host, because Docker's firewall
+rules also apply to bridged packets. Those rules would pass ARP but drop IP packets.
 """
 
 from __future__ import annotations
@@ -42,23 +42,26 @@ ADDRESSES_OF_THE_KERNEL: Final = Path("/proc/sys/net/ipv6/conf/default/addr_gen_
 
 NFPROTO_BRIDGE, NF_DROP, NF_ACCEPT = 7, 0, 1
 META_OIFNAME, NETWORK_HEADER = 7, 1
-"""linux/netfilter.h, linux/netfilter/nf_tables.h."""
+"""These netfilter constants come from linux/netfilter.h and linux/netfilter/nf_tables.h."""
 
 SOURCE_AT: Final = {4: 12, 16: 8}
-"""Length of an address -> its offset in the header, as a packet's source: RFC 791, RFC 8200."""
+"""This table maps an address length in bytes to the offset of the source address in the IP header.
+
+The offsets come from RFC 791 (IPv4) and RFC 8200 (IPv6).
+"""
 
 IFNAMSIZ: Final = 16
-"""linux/if.h."""
+"""The kernel stores a device name in a buffer of this many bytes (linux/if.h)."""
 
 T = TypeVar("T")
 
 
 def within(machine: Machine, work: Callable[[], T]) -> T:
-    """Run something in the network of a machine. Raises NotFound where it is off."""
-    with machine.process() as first:
+    """Call `work` in a container's network namespace. Raises NotFound if the container is stopped."""
+    with machine.process() as init:
 
         def inside() -> T:
-            setns(first.pidfd)
+            setns(init.pidfd)
             return work()
 
         return run_in_thread(inside)
@@ -66,7 +69,7 @@ def within(machine: Machine, work: Callable[[], T]) -> T:
 
 @contextmanager
 def network_of(machine: Machine) -> Iterator[int]:
-    """A descriptor of its network namespace. Raises NotFound."""
+    """Yield a file descriptor for a container's network namespace. Raises NotFound."""
     descriptor = within(machine, lambda: os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC))
     try:
         yield descriptor
@@ -75,18 +78,19 @@ def network_of(machine: Machine) -> Iterator[int]:
 
 
 class Underlay:
-    """Thread-safe and idempotent: what is there stays."""
+    """Manages the links between lab hosts. All methods are thread-safe and idempotent."""
 
     def __init__(self, plan: LabPlan, machine: Machine) -> None:
         self._plan, self._machine = plan, machine
 
     def lay(self) -> None:
-        """The bridges, and the router between them."""
+        """Create the bridges of the underlay and the management network, and enable routing."""
         within(self._machine, self._lay)
 
     def _lay(self) -> None:
         if ADDRESSES_OF_THE_KERNEL.exists():
-            ADDRESSES_OF_THE_KERNEL.write_text("1")  # none: the underlay says nothing by itself
+            # Mode 1 disables IPv6 link-local addresses, so that the underlay sends no packets of its own.
+            ADDRESSES_OF_THE_KERNEL.write_text("1")
         kernel.forward()
         with IPRoute() as links:
             for number, gateways in enumerate(self._plan.segments):
@@ -94,7 +98,7 @@ class Underlay:
             lay_bridge(links, MANAGEMENT_BRIDGE, ())
 
     def connect(self, host: LabHost, machine: Machine) -> None:
-        """Both wires of a machine, plugged in, and its addresses."""
+        """Connect a lab host to the underlay and the management network, and set its addresses."""
         if within(machine, partial(_unconnected, host)):
             within(self._machine, partial(_unplug, host))
             with network_of(self._machine) as underlay:
@@ -102,13 +106,12 @@ class Underlay:
         within(machine, partial(_configure, host, self._plan.management_prefix))
         within(self._machine, partial(_plug, host))
 
-    # -- faults ------------------------------------------------------------------------------------------
-
     def fail(self, fault: LabFault) -> None:
-        """Unplug a wire, so that the machine's device has no carrier.
+        """Inject a link fault.
 
-        Or let nothing through between two machines, which no device notices. Raises UserError where one of
-        the two has no address there.
+        If the fault names one host, that host's link is unplugged and loses its carrier. If the fault names
+        two hosts, the packets between them are dropped while the links stay up. Raises UserError if either of
+        the two hosts has no address in the affected network.
         """
         hosts = [self._plan.host(name) for name in fault.hosts]
         if len(hosts) == 1:
@@ -117,7 +120,7 @@ class Underlay:
             within(self._machine, partial(_cut, fault.kind, *hosts))
 
     def mend(self) -> None:
-        """Plug in every wire that was pulled, and let everything through."""
+        """Reconnect all unplugged links, and delete all rules that block traffic between lab hosts."""
         within(self._machine, self._mend)
 
     def _mend(self) -> None:
@@ -128,7 +131,10 @@ class Underlay:
                 rules.table("del", name=table)
 
     def faults(self) -> tuple[LabFault, ...]:
-        """What was unplugged, and what is not let through. Raises NotFound where the underlay is off."""
+        """Return a fault for each unplugged link and for each pair of hosts whose traffic is blocked.
+
+        Raises NotFound if the underlay container is not running.
+        """
         return within(self._machine, self._faults)
 
     def _faults(self) -> tuple[LabFault, ...]:
@@ -136,10 +142,15 @@ class Underlay:
         ports = {_port(wire, host): (wire, host.name) for host in self._plan.hosts for wire in WIRES}
         with IPRoute() as links:
             down = {link.get("ifname") for link in links.get_links() if not link["flags"] & IFF_UP}
-        pulled = [LabFault(kind=wire, hosts=(name,)) for port, (wire, name) in ports.items() if port in down]
+        unplugged = [
+            LabFault(kind=wire, hosts=(name,)) for port, (wire, name) in ports.items() if port in down
+        ]
         with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
             cuts = [table.split("-") for table in _cuts(rules)]
-        return (*pulled, *(LabFault(kind=kind, hosts=(names[int(a)], names[int(b)])) for kind, a, b in cuts))
+        return (
+            *unplugged,
+            *(LabFault(kind=kind, hosts=(names[int(a)], names[int(b)])) for kind, a, b in cuts),
+        )
 
 
 def _segment(number: int) -> str:
@@ -147,7 +158,10 @@ def _segment(number: int) -> str:
 
 
 def _port(wire: Wire, host: LabHost) -> str:
-    """The underlay's end of a wire. Host names may be longer than a device's."""
+    """Return the name of the underlay's port for a link of a lab host.
+
+    The name contains the host's number, because a host name may be too long for a device name.
+    """
     return f"{wire}{host.number}"
 
 
@@ -166,7 +180,7 @@ def _index(links: IPRoute, name: str) -> int:
 
 
 def lay_bridge(links: IPRoute, name: str, addresses: Sequence[str]) -> None:
-    """A Linux bridge, up, with addresses of its own."""
+    """Create a Linux bridge if it is missing, set the bridge up and assign its addresses."""
     if not links.link_lookup(ifname=name):
         links.link("add", ifname=name, kind="bridge", br_stp_state=0, br_mcast_snooping=0)
     index = _index(links, name)
@@ -181,7 +195,7 @@ def _unconnected(host: LabHost) -> bool:
 
 
 def _unplug(host: LabHost) -> None:
-    """Remove what is left of the wires of a machine that was switched off: the kernel takes its time."""
+    """Delete the leftover veth devices of a stopped lab host, which the kernel deletes with a delay."""
     with IPRoute() as links:
         for wire in WIRES:
             for index in links.link_lookup(ifname=_port(wire, host)):
@@ -196,14 +210,16 @@ def _connect(host: LabHost, underlay: int) -> None:
     with IPRoute() as links:
         for wire, device in _devices(host).items():
             for index in links.link_lookup(ifname=device):
-                links.link("del", index=index)  # the other end is gone
+                # Delete the old veth device, because its peer no longer exists.
+                links.link("del", index=index)
             mtu = host.mtu if wire == "link" else MANAGEMENT_MTU
             peer = {"ifname": _port(wire, host), "net_ns_fd": underlay, "mtu": mtu}
             links.link("add", ifname=device, kind="veth", mtu=mtu, peer=peer)
 
 
 def _configure(host: LabHost, management_prefix: int) -> None:
-    PING_GROUPS.write_text("0 2147483647")  # all groups may ping, as systemd has it: icmp(7)
+    # Allow all groups to use ping sockets, as systemd does (see icmp(7)).
+    PING_GROUPS.write_text("0 2147483647")
     with IPRoute() as links:
         for device in ("lo", *_devices(host).values()):
             links.link("set", index=_index(links, device), state="up")
@@ -214,7 +230,8 @@ def _configure(host: LabHost, management_prefix: int) -> None:
             for to, via in host.routes:
                 links.route("replace", dst=to, gateway=via)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        # A network card sends whole checksums, and a userspace datapath at the other end wants them.
+        # Disable checksum offload, so that the device sends complete checksums like a real network card. A
+        # userspace datapath on the receiving host needs complete checksums.
         kernel.set_tx_checksum(any_socket.fileno(), host.device, False)
 
 
@@ -222,34 +239,38 @@ def _plug(host: LabHost) -> None:
     bridges: dict[Wire, str] = {"link": _segment(host.segment), "mgmt": MANAGEMENT_BRIDGE}
     with IPRoute() as links:
         for wire, bridge in bridges.items():
-            for port in links.link_lookup(ifname=_port(wire, host)):  # none where the machine is off
+            # The port does not exist while its lab host is powered off.
+            for port in links.link_lookup(ifname=_port(wire, host)):
                 links.link("set", index=port, master=_index(links, bridge), state="up")
 
 
 def _cut(wire: Wire, a: LabHost, b: LabHost) -> None:
-    """Drop packets between two hosts, by an nftables table of its own, which its name identifies."""
+    """Drop the packets between two lab hosts.
+
+    Each fault has its own nftables table, whose name identifies the network and the two hosts.
+    """
     first, second = sorted((a, b), key=lambda host: host.number)
     table = f"{wire}-{first.number}-{second.number}"
     with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
         if table in _cuts(rules):
             return
         rules.table("add", name=table)
-        # Frames that the bridge forwards come by here, and those of the router, too.
+        # The postrouting hook sees both bridged frames and frames from the underlay's router.
         rules.chain("add", table=table, name="out", hook="postrouting", type="filter", policy=NF_ACCEPT)
         for source, to in ((_source(wire, a), b), (_source(wire, b), a)):
             out = _matches("meta", {"key": META_OIFNAME}, _port(wire, to).encode().ljust(IFNAMSIZ, b"\0"))
             packed = ip_address(source).packed
-            place = {"base": NETWORK_HEADER, "offset": SOURCE_AT[len(packed)], "len": len(packed)}
+            source_field = {"base": NETWORK_HEADER, "offset": SOURCE_AT[len(packed)], "len": len(packed)}
             rules.rule(
                 "add",
                 table=table,
                 chain="out",
-                expressions=(out, _matches("payload", place, packed), verdict(NF_DROP)),
+                expressions=(out, _matches("payload", source_field, packed), verdict(NF_DROP)),
             )
 
 
 def _source(wire: Wire, host: LabHost) -> str:
-    """Source address of its packets to other machines."""
+    """Return the source address that a lab host uses on the link `wire`."""
     address = host.management if wire == "mgmt" else host.ip
     if address is None:
         raise UserError(
@@ -260,7 +281,7 @@ def _source(wire: Wire, host: LabHost) -> str:
 
 
 def _matches(what: str, which: dict[str, int], value: bytes) -> list[Any]:
-    """Two expressions of a rule: load something into a register, and compare it."""
+    """Return two nftables expressions that load a field into a register and compare it with `value`."""
     load = genex(what, {**which, "dreg": Regs.NFT_REG_1})
     data = {"attrs": [("NFTA_DATA_VALUE", value)]}
     return [load, genex("cmp", {"sreg": Regs.NFT_REG_1, "op": Cmp.NFT_CMP_EQ, "data": data})]
