@@ -1,1 +1,1 @@
-"""The web page: a live picture of the network over the REST API."""
+"""Serve the web UI, which uses the REST API to show a live view of the network."""

@@ -1,4 +1,4 @@
-"""Send the web UI's requests to any one of several daemons, so that it survives the loss of a host."""
+"""Send the web UI's requests to any running daemon, so that the UI survives the loss of a host."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from vswitchctl.errors import Unreachable
 
 
 class FailoverTransport(httpx.AsyncBaseTransport):
-    """Uses the daemon of one host until that daemon stops, and then changes to the next daemon that runs.
+    """An HTTP transport that switches to another host's daemon when the current daemon stops.
 
-    `find_sockets` returns the API socket of each host that is switched on. It is called for each request,
-    because the path of a socket changes when its host restarts. `no_daemon` returns the error that a request
-    raises if no daemon runs.
+    `find_sockets` returns the API socket of each host that is powered on. The function is called for each
+    request, because the path of a socket changes when its host restarts. `no_daemon` returns the error that a
+    request raises if no daemon is running.
     """
 
     def __init__(
@@ -25,12 +25,13 @@ class FailoverTransport(httpx.AsyncBaseTransport):
         self._find_sockets = find_sockets
         self._no_daemon = no_daemon
         self._current_host = ""
-        self._unused_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # The default loads all CA certificates.
+        # Unix sockets use no TLS, but httpx would load all CA certificates if it got no TLS context.
+        self._unused_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         sockets = self._find_sockets()
         for host in sorted(sockets, key=lambda name: name != self._current_host):
-            # Without keep-alive, the transport holds nothing after the response has been closed.
+            # Keep-alive is disabled, so that closing the response also closes the connection.
             transport = httpx.AsyncHTTPTransport(
                 uds=str(sockets[host]),
                 verify=self._unused_tls,

@@ -1,6 +1,7 @@
-"""Serves the page's files: markup, styles and scripts, without authentication, for there is no data in them.
+"""Serve the HTML, CSS and JavaScript files of the web UI.
 
-The page's calls to the API are authenticated as any other.
+The files need no authentication, because they contain no user data. The web UI's API requests are
+authenticated like all other API requests.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ TYPES = {
 }
 
 HEADERS = {
-    # Scripts and styles are files of the page's own, so that text of users and VMs can never become one.
+    # Only the web UI's own files may supply scripts and styles. The browser therefore never executes text
+    # that comes from users or VMs.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self';"
     " img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
@@ -49,7 +51,7 @@ NOT_BUILT = (
 
 
 class PageFile(NamedTuple):
-    """A file as it is sent."""
+    """A static file of the web UI, in both uncompressed and gzip-compressed form."""
 
     plain: bytes
     packed: bytes
@@ -59,7 +61,10 @@ class PageFile(NamedTuple):
 
 @cache
 def page_files() -> dict[str, PageFile]:
-    """Path below `/ui/` -> file. Read once: a daemon serves the page of its own version."""
+    """Return the files of the web UI, keyed by their path below `/ui/`.
+
+    The files are cached, so that a running daemon keeps serving the web UI of its own version.
+    """
     return {
         str(path.relative_to(STATIC)): _read(path)
         for path in sorted(STATIC.rglob("*"))
@@ -82,7 +87,7 @@ def _read(path: Path) -> PageFile:
 
 
 class Page:
-    """ASGI middleware that answers for the page, and passes everything else on."""
+    """ASGI middleware that serves the web UI's files and passes all other requests to the app."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
@@ -99,7 +104,7 @@ class Page:
 
 
 def answer(name: str, request: Headers) -> Response:
-    """The file of that name, the page itself for ''."""
+    """Return the HTTP response for the static file `name`. An empty name selects index.html."""
     if not is_built():
         return PlainTextResponse(NOT_BUILT, 503, HEADERS)
     file = page_files().get(name or "index.html")

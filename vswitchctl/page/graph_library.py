@@ -1,8 +1,8 @@
 """Download Cytoscape.js, the graph library of the web UI, with npm.
 
 The repository does not contain the library. `setup.py`, `scripts/page` and `vswitchctl ui --build` all use
-this module to add it. The first two run before vswitchctl is installed, so the module imports only the
-standard library.
+this module to download the library. The module imports only the standard library, because `setup.py` and
+`scripts/page` run before vswitchctl is installed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ VENDOR_DIRECTORY = PAGE_DIRECTORY / "static" / "vendor"
 
 SCRIPT_NAME = "cytoscape.js"
 CHECKSUM_NAME = "cytoscape.integrity"
-"""This file records the checksum that the lock file had for the library when the library was downloaded."""
+"""This file records the checksum of the downloaded library, as listed in package-lock.json."""
 
 NPM_FILES = ("package.json", "package-lock.json", ".npmrc")
 NPM_TIMEOUT = 300
@@ -43,7 +43,10 @@ def is_current(directory: Path = VENDOR_DIRECTORY) -> bool:
 
 
 def install(directory: Path = VENDOR_DIRECTORY) -> None:
-    """Put the library and its licence into the directory, unless they are current. Raise DownloadError."""
+    """Install the graph library and its licence in `directory`, unless they are up to date.
+
+    Raises DownloadError.
+    """
     if is_current(directory):
         return
     with tempfile.TemporaryDirectory(prefix="vswitchctl-npm-") as project:
@@ -91,7 +94,7 @@ def _download(project: Path) -> Path:
 
 
 def _replace_file(path: Path, content: bytes) -> None:
-    """Replace the file in one step, so that a running daemon never reads a part of it."""
+    """Replace a file atomically, so that a running daemon never reads a partly written file."""
     partial = path.with_name(f"{path.name}.partial")
     partial.write_bytes(content)
     partial.chmod(0o644)

@@ -1,7 +1,8 @@
-"""The page for the local user: a server on loopback that passes its calls on to a daemon.
+"""Serve the web UI on a loopback port, and forward its API requests to a daemon.
 
-A browser cannot open a unix socket, and other users of the machine can open loopback ports. So each call
-needs the key of the link that `vswitchctl ui` prints, which a browser never sends by itself.
+This proxy is needed because a browser cannot open a Unix socket. Other local users can also connect to a
+loopback port, so each API request must contain the access key from the link that `vswitchctl ui` prints.
+Unlike a cookie, the key is never sent automatically by the browser.
 """
 
 from __future__ import annotations
@@ -19,19 +20,23 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.page.files import Page
 
 PASSED_ON = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
-"""Headers of a call that the daemon gets. Credentials are those of the command line."""
+"""Only these request headers are forwarded. The proxy authenticates with the CLI's credentials."""
 
 GIVEN_BACK = ("content-type", "etag", "link", "location", "retry-after", "unreachable-hosts")
 
 
 OPEN = "/open/"
-"""Path of a code that leads to the page with its key, once: all users can read the arguments of a browser."""
+"""This path, followed by a one-time code, redirects the browser to a URL with the access key.
+
+The key itself must not appear in the browser's command line, which all local users can read.
+"""
 
 
 def local_page(daemon: httpx.AsyncClient, key: str, code: str = "") -> ASGIApp:
-    """The page and a relay of the REST API.
+    """Create an ASGI app that serves the web UI and forwards API requests to `daemon`.
 
-    key: what each call has to have as its bearer token. code: what may follow `OPEN`, '' for nothing.
+    Each API request must send `key` as its bearer token. `code` is the one-time code that a browser can
+    exchange for the key. An empty `code` disables the exchange.
     """
     return Page(_Relay(daemon, key, code))
 
@@ -52,8 +57,8 @@ class _Relay:
         if self._code and secrets.compare_digest(request.url.path.encode(), f"{OPEN}{self._code}".encode()):
             self._code = ""
             return RedirectResponse(f"/ui/#key={self._key}", 303, {"Cache-Control": "no-store"})
-        given = request.headers.get("authorization", "").encode()
-        if not secrets.compare_digest(given, self._expected):
+        authorization = request.headers.get("authorization", "").encode()
+        if not secrets.compare_digest(authorization, self._expected):
             return _problem(
                 401,
                 "the request has no valid access key for the web UI",
@@ -61,26 +66,29 @@ class _Relay:
             )
         if not request.url.path.startswith("/api/"):
             return _problem(404, "this URL does not exist", "open the web UI at the path /ui/")
-        call = self._daemon.build_request(
+        forwarded_request = self._daemon.build_request(
             request.method,
             httpx.URL(path=request.url.path, query=request.url.query.encode()),
             headers=_chosen(request.headers, PASSED_ON),
             content=await request.body(),
         )
         try:
-            answer = await self._daemon.send(call, stream=True)
+            response = await self._daemon.send(forwarded_request, stream=True)
         except Unreachable as error:
             return _problem(503, error.message, error.remedy)
         except httpx.TransportError as error:
             return _problem(
                 503, f"the daemon does not reply: {error}", "start the daemon: sudo vswitchctl up"
             )
-        headers = _chosen(answer.headers, GIVEN_BACK) | {"Cache-Control": "no-store"}
-        return StreamingResponse(_body(answer), answer.status_code, headers)
+        headers = _chosen(response.headers, GIVEN_BACK) | {"Cache-Control": "no-store"}
+        return StreamingResponse(_body(response), response.status_code, headers)
 
 
 async def _body(answer: httpx.Response) -> AsyncIterator[bytes]:
-    """Ends early where the daemon goes away: the page notices, and connects anew."""
+    """Yield the body of the daemon's response in chunks.
+
+    If the daemon disconnects, the body ends early, and the web UI then reconnects.
+    """
     try:
         async for chunk in answer.aiter_bytes():
             yield chunk
