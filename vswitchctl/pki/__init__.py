@@ -1,1 +1,1 @@
-"""Certificate authority, host certificates, private keys and API tokens."""
+"""Manage the certificate authority (CA), host certificates, private keys and API tokens."""

@@ -1,8 +1,10 @@
-"""Private certificate authority: create it, issue and rotate a certificate for each host.
+"""Create a private certificate authority (CA), and issue and renew host certificates.
 
-Daemons show theirs to each other, to databases and to TCP clients; it is valid for both sides of a
-connection. The subject's common name identifies the host. Keys are P-256 (RFC 9325 section 4.5 requires at
-least the strength of 2048-bit RSA). All files have mode 0600; clients need `ca.crt`, which is no secret.
+A daemon presents its host certificate to other daemons, database servers and TCP clients. The certificate is
+valid for both client and server authentication, and its common name identifies the host.
+
+All keys use P-256, because RFC 9325 section 4.5 requires at least the strength of 2048-bit RSA. All files
+have mode 0600, but `ca.crt` is not secret, and clients need a copy of that file.
 """
 
 from __future__ import annotations
@@ -33,9 +35,9 @@ from vswitchctl.settings import Settings
 
 
 def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
-    """Facts of the certificates of the authority, this host, its database member, and api_listen.
+    """Yield the details of the CA, host, database member and API server certificates.
 
-    Missing ones that are not needed are left out. Raises OSError.
+    A missing certificate is reported only if the settings require it. Raises OSError.
     """
     pki = Directory(settings.pki_dir)
     yield from _facts(pki, settings.host, needed=bool(settings.peer_listen))
@@ -55,14 +57,14 @@ def _facts(pki: Directory, host: str, *, needed: bool = False) -> Iterator[Certi
 
 def _fact(path: Path, host: str = "", key: Path | None = None, ca: Path | None = None) -> CertificateFact:
     try:
-        found = x509.load_pem_x509_certificate(path.read_bytes())
+        cert = x509.load_pem_x509_certificate(path.read_bytes())
     except FileNotFoundError:
         return CertificateFact(path, host, "the file does not exist")
     except ValueError as error:
         return CertificateFact(path, host, f"the file is not a valid certificate: {error}")
     return CertificateFact(
-        path, host, "", common_name(found), names_of(found), found.not_valid_after_utc.timestamp(),
-        None if key is None else _is_of_key(found, key), None if ca is None else _is_signed(found, ca),
+        path, host, "", common_name(cert), names_of(cert), cert.not_valid_after_utc.timestamp(),
+        None if key is None else _is_of_key(cert, key), None if ca is None else _is_signed(cert, ca),
     )  # fmt: skip
 
 
@@ -81,22 +83,25 @@ def _is_signed(certificate: x509.Certificate, ca: Path) -> bool:
 
 CA_DAYS = 3650
 DAYS = 397
-"""Validity of a host's certificate: browsers' maximum (CA/Browser Forum, Baseline Requirements 6.3.2)."""
+"""By default, a host certificate is valid for this many days.
+
+The value follows the limit for browsers (CA/Browser Forum, Baseline Requirements 6.3.2).
+"""
 
 SLACK = timedelta(hours=1)
-"""How far the start of validity is in the past, for clients with a slow clock."""
+"""Certificates are backdated by this amount, so that clients with a slow clock accept them."""
 
 LOCAL = ("localhost", "127.0.0.1", "::1")
-"""Names in each certificate, for connections of a host to itself."""
+"""Every host certificate includes these names, so that a host can connect to itself."""
 
 COMMON_NAME_MAX = 64
-"""Maximum number of characters: RFC 5280 appendix A.1, ub-common-name."""
+"""A common name has at most this many characters (ub-common-name in RFC 5280 appendix A.1)."""
 
 Key = ec.EllipticCurvePrivateKey
 
 
 class Issued(NamedTuple):
-    """An issued certificate, with the content of the host's files. expires: of the certificate."""
+    """A newly issued host certificate, with its private key and the CA certificate in PEM format."""
 
     ca: bytes
     certificate: bytes
@@ -105,16 +110,20 @@ class Issued(NamedTuple):
     expires: datetime
 
     def files(self) -> dict[str, bytes]:
-        """File name -> content, in the order in which they have to be written: the key last.
+        """Return the name and content of each file, in the order in which to write the files.
 
-        ovsdb-server reloads the certificate only with a new key. If it read the new key before its
-        certificate was written, it would use the old certificate until a restart.
+        The key comes last, because ovsdb-server reloads the certificate only when the key changes. If the
+        server read the new key before the new certificate was written, it would use the old certificate until
+        a restart.
         """
         return {"ca.crt": self.ca, "host.crt": self.certificate, "host.key": self.key}
 
 
 def init(directory: Directory, days: int = CA_DAYS) -> datetime:
-    """Create an authority; returns the end of its validity. Raises Conflict if one exists, UserError."""
+    """Create a certificate authority (CA), and return the time at which its certificate expires.
+
+    Raises Conflict if a CA already exists, and UserError if the files cannot be written.
+    """
     for path in (directory.ca, directory.ca_key):
         if path.exists():
             raise Conflict(
@@ -135,9 +144,10 @@ def init(directory: Directory, days: int = CA_DAYS) -> datetime:
 
 
 def issue(directory: Directory, host: str, addresses: Iterable[str] = (), days: int = DAYS) -> Issued:
-    """Issue a certificate with a new key for a host, signed by the authority of this directory.
+    """Issue a host certificate with a new key, signed by the CA in `directory`.
 
-    addresses: further names and IP addresses. Raises UserError without an authority, and for invalid names.
+    `addresses` lists additional DNS names and IP addresses for the certificate. Raises UserError if the CA is
+    missing or a name is invalid.
     """
     if not 0 < len(host) <= COMMON_NAME_MAX:
         raise UserError(
@@ -170,7 +180,7 @@ def issue(directory: Directory, host: str, addresses: Iterable[str] = (), days: 
 def rotate(directory: Directory, host: str, days: int = DAYS) -> Issued:
     """Renew this host's certificate, with a new key and the same names. Raises UserError."""
     try:
-        before = x509.load_pem_x509_certificate(directory.certificate.read_bytes())
+        old_certificate = x509.load_pem_x509_certificate(directory.certificate.read_bytes())
     except (OSError, ValueError) as error:
         raise UserError(
             (
@@ -179,18 +189,21 @@ def rotate(directory: Directory, host: str, days: int = DAYS) -> Issued:
             ),
             "to create a new certificate, run: vswitchctl pki issue --here",
         ) from error
-    issued = issue(directory, host, names_of(before), days)
+    issued = issue(directory, host, names_of(old_certificate), days)
     place(directory.path, issued)
     return issued
 
 
 def place(path: Path, issued: Issued) -> None:
-    """Write the files into a directory, each atomically. Raises UserError."""
+    """Write the certificates and the key into the directory `path`.
+
+    Each file is replaced atomically. Raises UserError.
+    """
     _write({path / name: content for name, content in issued.files().items()})
 
 
 def archive(issued: Issued) -> bytes:
-    """The files as a tar archive (POSIX.1-2001), to unpack in the other host's pki_dir."""
+    """Pack the certificates and the key into a tar archive (POSIX.1-2001) for another host's pki_dir."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for name, content in issued.files().items():
@@ -201,32 +214,40 @@ def archive(issued: Issued) -> bytes:
 
 
 def names_of(certificate: x509.Certificate) -> tuple[str, ...]:
-    """The names and addresses in its subjectAltName."""
+    """Return the DNS names and IP addresses in a certificate's subjectAltName extension."""
     try:
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        alt_names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return ()
-    return tuple(str(one.value) for one in found if isinstance(one, x509.DNSName | x509.IPAddress))
+    return tuple(str(name.value) for name in alt_names if isinstance(name, x509.DNSName | x509.IPAddress))
 
 
 def address_options(host: str, names: Iterable[str]) -> str:
-    """Options with which `vswitchctl pki issue HOST` makes a certificate with these names."""
+    """Return the --address options that make `vswitchctl pki issue HOST` include `names`."""
     return "".join(f" --address {name}" for name in names if name not in (host, *LOCAL))
 
 
 def common_name(certificate: x509.Certificate) -> str:
-    """The common name of its subject, '' where there is none."""
-    return "".join(str(one.value) for one in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME))
+    """Return the common name of a certificate's subject, or an empty string if it has no such name."""
+    return "".join(
+        str(name.value) for name in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    )
 
 
 def _authority(directory: Directory, names: Sequence[str]) -> tuple[x509.Certificate, Key]:
-    """names: of the certificate to issue, the host's first. Raises UserError."""
+    """Load the CA certificate and the CA key. Raises UserError.
+
+    `names` lists the names for the new certificate, starting with the host name. The names are used only in
+    error messages.
+    """
     remedy = "issue the certificate on the host where the CA was created, or create a CA: vswitchctl pki init"
-    if directory.ca.exists():  # of an authority elsewhere, beside which none is made
-        host, more = names[0], address_options(names[0], names)
+    # If the CA certificate exists without its key, the CA is on another host. Do not suggest creating a
+    # second CA.
+    if directory.ca.exists():
+        host, flags = names[0], address_options(names[0], names)
         remedy = (
             f"on the host that has the CA key, run 'VSWITCHCTL_PKI_DIR={directory.path} vswitchctl pki "
-            f"issue {host}{more}'. Then copy the archive {host}.tar to host {host}, and unpack it into the "
+            f"issue {host}{flags}'. Then copy the archive {host}.tar to host {host}, and unpack it into the "
             f"directory {directory.path}"
         )
     check_private(directory.ca_key, "the CA key", remedy)
@@ -249,7 +270,10 @@ def _authority(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifi
 def _certificate(
     ca: x509.Certificate, ca_key: Key, key: Key, host: str, names: Iterable[str], days: int
 ) -> x509.Certificate:
-    """A certificate by RFC 5280. Clients check subjectAltName (RFC 9525), our servers the common name."""
+    """Build and sign a host certificate according to RFC 5280.
+
+    Clients check the subjectAltName (RFC 9525), and vswitchctl's servers check the common name.
+    """
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)])
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
@@ -284,7 +308,7 @@ USAGES = (
     *("digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement"),
     *("key_cert_sign", "crl_sign", "encipher_only", "decipher_only"),
 )
-"""RFC 5280 section 4.2.1.3."""
+"""RFC 5280 section 4.2.1.3 defines these key usage bits."""
 
 
 def _usage(**allowed: bool) -> x509.KeyUsage:
@@ -292,7 +316,7 @@ def _usage(**allowed: bool) -> x509.KeyUsage:
 
 
 def _general(name: str) -> x509.GeneralName:
-    """Raises UserError."""
+    """Convert an IP address or DNS name to a subjectAltName entry. Raises UserError if it is invalid."""
     try:
         return x509.IPAddress(ip_address(name))
     except ValueError:
@@ -311,7 +335,7 @@ def _private(key: Key) -> bytes:
 
 
 def _write(files: dict[Path, bytes]) -> None:
-    """Raises UserError."""
+    """Write each file atomically with mode 0600. Raises UserError if a write fails."""
     try:
         for path, content in files.items():
             write_private(path, content)

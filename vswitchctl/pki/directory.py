@@ -1,4 +1,4 @@
-"""Where a host has its certificates."""
+"""Define the paths at which a host stores its certificates and keys."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Directory:
-    """Paths of the files in `settings.pki_dir`. Only one host has `ca_key`."""
+    """The paths of the certificates and keys in `settings.pki_dir`. Only one host has the CA key."""
 
     path: Path
 
@@ -30,8 +30,9 @@ class Directory:
 
     @property
     def members(self) -> Directory:
-        """Certificates between members of the database, of an authority of their own.
+        """Return the directory of the certificates that database members present to each other.
 
-        ovsdb-server accepts any client with one as a member, which can write anything.
+        These certificates have a separate CA, because ovsdb-server treats any client with such a certificate
+        as a cluster member with full write access.
         """
         return Directory(self.path / "database")

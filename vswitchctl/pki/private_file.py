@@ -1,4 +1,4 @@
-"""Write files with secrets atomically with mode 0600, and check the permissions of existing ones."""
+"""Write secret files atomically with mode 0600, and check the permissions of secret files."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from vswitchctl.errors import UserError
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Write or replace a file atomically, with mode 0600 from its creation on. Raises OSError."""
+    """Write or replace a file atomically. The new file is created with mode 0600. Raises OSError."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     draft = path.with_name(f".{path.name}.{os.getpid()}")
     draft.unlink(missing_ok=True)
@@ -19,7 +19,7 @@ def write_private(path: Path, content: bytes) -> None:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
             file.flush()
-            os.fsync(descriptor)  # before the rename: else a crash could leave an empty file
+            os.fsync(descriptor)  # Sync before the rename, or a crash could leave an empty file.
         draft.replace(path)
     except OSError:
         draft.unlink(missing_ok=True)
@@ -27,26 +27,27 @@ def write_private(path: Path, content: bytes) -> None:
 
 
 def check_private(path: Path, what: str, remedy: str = "") -> None:
-    """Raises UserError where the file is missing, or accessible to other users than this process's.
+    """Raise UserError if the file is missing or if other users can access it.
 
-    what: 'the key'. remedy: for a missing file.
+    `what` describes the file in error messages, for example 'the key'. `remedy` is the advice to show if the
+    file is missing.
     """
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError as error:
         raise UserError(f"cannot read {what} at {path}: {error.strerror}", remedy) from error
-    mode = stat.S_IMODE(found.st_mode)
-    if not stat.S_ISREG(found.st_mode):
+    mode = stat.S_IMODE(status.st_mode)
+    if not stat.S_ISREG(status.st_mode):
         raise UserError(f"{what} at {path} is not a regular file", remedy)
     if mode & 0o077:
         raise UserError(
             f"other users can access {what} at {path}, because the file has mode {mode:04o}",
             f"to restrict access, run: chmod 0600 {path}",
         )
-    if found.st_uid != os.geteuid():
+    if status.st_uid != os.geteuid():
         raise UserError(
             (
-                f"the file {path} ({what}) belongs to user ID {found.st_uid}, but this process runs as "
+                f"the file {path} ({what}) belongs to user ID {status.st_uid}, but this process runs as "
                 f"user ID {os.geteuid()}"
             ),
             f"to change the owner, run: chown {os.geteuid()} {path}",

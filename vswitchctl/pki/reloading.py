@@ -1,4 +1,4 @@
-"""A value derived from files (such as certificates), reloaded when they change."""
+"""Cache a value that is loaded from files, such as certificates, and reload it when they change."""
 
 from __future__ import annotations
 
@@ -17,41 +17,45 @@ Stamp = tuple[int, int, int] | None
 
 
 class OfFiles(Generic[T]):
-    """The value, cached. Thread-safe. Each access checks the files for changes, which takes microseconds.
+    """A thread-safe cache for a value that is loaded from files.
 
-    So no watcher is needed. If the files are invalid, as in the middle of a change, the former value is used
-    until they change again.
+    Each access checks the files for changes. The check takes microseconds, so no file watcher is needed. If
+    the files are invalid, for example during an update, the cache keeps the previous value until the files
+    change again.
     """
 
     def __init__(self, make: Callable[[], T], files: Sequence[Path]) -> None:
-        """make: derives the value; raises UserError."""
+        """Create an empty cache. `make` loads the value from `files`, and may raise UserError."""
         self._make = make
         self._files = files
         self._known: tuple[list[Stamp], T] | None = None
 
     def __call__(self) -> T:
-        """The current value. Raises UserError where the files have never been valid."""
-        stamps, known = [_stamp(file) for file in self._files], self._known
-        if known is not None and known[0] == stamps:
-            return known[1]
+        """Return the value, reloading it if the files have changed.
+
+        Raises UserError if the files have never been valid.
+        """
+        stamps, cached = [_stamp(file) for file in self._files], self._known
+        if cached is not None and cached[0] == stamps:
+            return cached[1]
         try:
             value = self._make()
-            if known is not None:
+            if cached is not None:
                 LOG.info("reloaded the TLS files after a change: %s", " ".join(map(str, self._files)))
         except UserError as error:
-            if known is None:
+            if cached is None:
                 raise
             LOG.warning(
                 "cannot load the changed TLS files, so the previous certificates stay in use: %s", error
             )
-            value = known[1]
+            value = cached[1]
         self._known = stamps, value
         return value
 
 
 def _stamp(file: Path) -> Stamp:
     try:
-        found = file.stat()
+        status = file.stat()
     except OSError:
         return None
-    return found.st_ino, found.st_mtime_ns, found.st_size
+    return status.st_ino, status.st_mtime_ns, status.st_size

@@ -1,8 +1,8 @@
-"""API tokens: create, authenticate and revoke them. Only the hash of a secret is stored.
+"""Create, authenticate and revoke API tokens. Only the hash of a token's secret is stored.
 
-The hash is plain SHA-256. A slow one (scrypt, Argon2) protects passwords, which can be guessed; the secrets
-here are 256 random bits, beyond any brute force, however fast the hash. A fast hash also makes it cheap to
-authenticate every request.
+The hash is plain SHA-256. Slow hashes such as scrypt and Argon2 protect passwords, which can be guessed. A
+token's secret has 256 random bits, so brute force is infeasible even with a fast hash. A fast hash also makes
+it cheap to authenticate every request.
 """
 
 from __future__ import annotations
@@ -21,17 +21,21 @@ from vswitchctl.model.views.tokens import Caller, CreatedToken, NewToken, Stored
 from vswitchctl.topology.nearest import one_of
 
 PREFIX = "vsc_"
-"""Prefix of every token, by which secret scanners of repositories and logs recognize one."""
+"""Every token starts with this prefix, so that secret scanners find tokens in repositories and logs."""
 
 ID_BYTES = 6
 SECRET_BYTES = 32
-"""256 bits."""
+"""A token's secret has 256 random bits."""
 
 _NO_DIGEST = "0" * 64
 
 
 class TokenStore(Protocol):
-    """Storage of tokens. `tokens` never blocks, and has each change once the call that made it returned."""
+    """The storage interface for API tokens.
+
+    The method `tokens` never blocks. Its result includes a change as soon as `add_token` or `remove_token`
+    has returned.
+    """
 
     def tokens(self) -> access.Tokens: ...
 
@@ -43,7 +47,10 @@ class TokenStore(Protocol):
 
 
 class TokenService:
-    """Looks up, creates and revokes tokens. Thread-safe. clock: seconds since 1970."""
+    """A thread-safe service that authenticates, creates and revokes API tokens.
+
+    `clock` returns the Unix time in seconds.
+    """
 
     def __init__(self, store: TokenStore, clock: Callable[[], float] = time.time) -> None:
         self._store = store
@@ -51,37 +58,43 @@ class TokenService:
         self._used: dict[str, int] = {}
 
     def watch(self, changed: Callable[[], None]) -> None:
-        """Subscribe to changes: `changed` is called, from any thread, after tokens have changed."""
+        """Register a callback that runs after the tokens change. The callback may run in any thread."""
         self._store.watch_tokens(changed)
 
     def known(self, text: str) -> Caller | None:
-        """Authenticate a token; None if it is unknown, revoked or expired. Raises Unreachable."""
+        """Authenticate a token and return the caller that it identifies.
+
+        Returns None if the token is unknown, revoked or expired. Raises Unreachable.
+        """
         tokens = self._store.tokens()
-        name, _, secret = text.removeprefix(PREFIX).partition("_")
-        token = tokens.get(name) if text.startswith(PREFIX) else None
-        # Compared even for an unknown id, so that the time taken does not reveal which ids exist.
-        same = hmac.compare_digest(_digest(secret), token.digest if token is not None else _NO_DIGEST)
+        token_id, _, secret = text.removeprefix(PREFIX).partition("_")
+        token = tokens.get(token_id) if text.startswith(PREFIX) else None
+        # Compare the digests even for an unknown token ID, so that timing does not reveal which IDs exist.
+        matches = hmac.compare_digest(_digest(secret), token.digest if token is not None else _NO_DIGEST)
         now = self._clock()
-        if token is None or not same or _expired(token, now):
+        if token is None or not matches or _expired(token, now):
             return None
         self._used[token.id] = int(now)
         tenant = tenant_name(token.tenant) if token.tenant else None
         return Caller(f"token {token.name}", token.role, token.id, tenant, token.expires)
 
     def valid(self, token_id: str) -> bool:
-        """Whether a token that was authenticated is still valid."""
+        """Check that a previously authenticated token has not expired or been revoked."""
         token = self._store.tokens().get(token_id)
         return token is not None and not _expired(token, self._clock())
 
     def tokens(self) -> tuple[TokenView, ...]:
-        """All tokens, sorted by name."""
+        """Return all tokens, sorted by name."""
         return tuple(
             TokenView(**self._shown(token))
             for token in sorted(self._store.tokens().values(), key=lambda token: (token.name, token.id))
         )
 
     def create(self, wanted: NewToken) -> CreatedToken:
-        """Create a token. Raises Conflict where the name is taken, Unreachable, ApplyError."""
+        """Create an API token and return it with its secret.
+
+        Raises Conflict if the name is already in use. Also raises Unreachable or ApplyError.
+        """
         token_id, secret = secrets.token_hex(ID_BYTES), secrets.token_urlsafe(SECRET_BYTES)
         now = int(self._clock())
         token = StoredToken(
@@ -97,14 +110,14 @@ class TokenService:
         return CreatedToken(**self._shown(token), secret=f"{PREFIX}{token_id}_{secret}")
 
     def revoke(self, name: str) -> None:
-        """Revoke a token by id or name. Raises NotFound, Unreachable, ApplyError."""
+        """Revoke a token by ID or name. Raises NotFound, Unreachable or ApplyError."""
         tokens = self._store.tokens()
-        found = tokens.get(name) or next((token for token in tokens.values() if token.name == name), None)
-        if found is None:
+        match = tokens.get(name) or next((token for token in tokens.values() if token.name == name), None)
+        if match is None:
             names = sorted(token.name for token in tokens.values())
             raise NotFound(f"token '{name}' does not exist", one_of(name, names, "the tokens are:"))
-        self._store.remove_token(found.id)
-        self._used.pop(found.id, None)
+        self._store.remove_token(match.id)
+        self._used.pop(match.id, None)
 
     def _shown(self, token: StoredToken) -> dict[str, object]:
         used = self._used.get(token.id)
