@@ -1,1 +1,1 @@
-"""The reconcile loop: pass, plan, diff."""
+"""Run the reconcile loop, which compares a host with its topologies and corrects the differences."""

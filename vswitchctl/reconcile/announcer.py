@@ -1,6 +1,7 @@
-"""Send gratuitous ARP, neighbour advertisements and RARP, with their repetitions and their rate limit.
+"""Send, repeat and rate-limit gratuitous ARP, neighbour advertisements and RARP.
 
-A feature says what to announce by implementing `AnnouncementSource`. The announcer decides when to send.
+A feature defines what to announce by implementing `AnnouncementSource`. The announcer decides when to send
+the frames.
 """
 
 from __future__ import annotations
@@ -24,14 +25,17 @@ ANNOUNCE_INTERVAL: Final = 2.0
 
 MAX_COPIES: Final = 10_000
 BATCH_INTERVAL: Final = 0.1
-"""A source with a rate limit pauses for BATCH_INTERVAL seconds after it has sent MAX_COPIES frames."""
+"""A rate-limited announcer pauses for BATCH_INTERVAL seconds after it has sent MAX_COPIES frames."""
 
 Subject = TypeVar("Subject")
-"""The thing that a source announces, such as an address or a gateway."""
+"""A subject is the item that an announcement advertises, such as an address or a gateway."""
 
 
 class Frames(NamedTuple):
-    """Packet-outs for one bridge. `copies` is the number of frames that count towards the rate limit."""
+    """The OpenFlow packet-out messages that an announcement sends to one bridge.
+
+    `copies` is the number of frames that count towards the rate limit.
+    """
 
     bridge: str
     packets: Iterable[PacketOut]
@@ -43,26 +47,29 @@ FrameBuilder = Callable[[Subject], Iterable[Frames]]
 
 @dataclass(frozen=True)
 class Announcement(Generic[Subject]):
-    """A request to announce some subjects at once, and again after each of the intervals."""
+    """A request to announce addresses or gateways immediately, and again after each of `intervals`."""
 
     subjects: Sequence[Subject]
     intervals: tuple[float, ...]
     is_wanted: Callable[[], bool]
     """The announcer cancels the remaining rounds as soon as this function returns False."""
     refresh_interval: float | None = None
-    """If this is set, the announcement is repeated at this interval after the last of `intervals`."""
+    """If this interval is set, the announcement keeps repeating after `intervals` is exhausted."""
 
 
 class AnnouncementSource(ABC, Generic[Subject]):
-    """The part of a feature that knows what to announce."""
+    """The interface through which a feature tells the announcer which addresses to announce."""
 
     name: ClassVar[str]
-    """The name of the background task in the log."""
+    """This name identifies the announcer's background task in the log."""
     is_rate_limited: ClassVar[bool] = False
 
     @abstractmethod
     def is_affected(self, before: Pass, after: Pass) -> bool:
-        """Check whether a pass may need announcements. This runs in the loop's thread and must be quick."""
+        """Check whether a reconcile pass may require new announcements.
+
+        This method runs in the thread of the reconcile loop, so it must return quickly.
+        """
 
     @abstractmethod
     def find_new(self, last_pass: Pass) -> Iterable[Announcement[Subject]]:
@@ -70,14 +77,18 @@ class AnnouncementSource(ABC, Generic[Subject]):
 
     @abstractmethod
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[Subject]:
-        """Return a function that builds the frames of a subject.
+        """Return a function that builds the announcement frames for one address or gateway.
 
-        The function is used for one batch only, so that a repetition follows a VM or a port that has moved.
+        Each batch uses a new function, so that a repeated announcement uses the current location of a VM or
+        port.
         """
 
 
 class _Schedule(Generic[Subject]):
-    """The progress of one announcement. `due` is a monotonic time, and is infinite after the last round."""
+    """Tracks the repetitions of one announcement.
+
+    `due` is the monotonic time of the next repetition, and is infinite after the last repetition.
+    """
 
     def __init__(self, announcement: Announcement[Subject]) -> None:
         self.announcement = announcement
@@ -114,7 +125,10 @@ class Announcer(Worker, Watcher, Generic[Subject]):
             self.wake()
 
     def send_due(self) -> float | None:
-        """Send one batch, and return the seconds until the next batch. Raises Unreachable."""
+        """Send a batch of due announcements, and return the seconds until the next batch.
+
+        Returns None if no announcements remain. Raises Unreachable.
+        """
         last_pass = self._loop.snapshot().last_pass
         self._schedules.extend(map(_Schedule, self._source.find_new(last_pass)))
         self._schedules = [schedule for schedule in self._schedules if schedule.announcement.is_wanted()]
@@ -134,7 +148,7 @@ class Announcer(Worker, Watcher, Generic[Subject]):
 
 
 def announce_now(loop: LoopHandle, frames: Iterable[Frames]) -> int:
-    """Send frames once, in the caller's thread, and return the number of copies."""
+    """Send frames once in the caller's thread, and return how many count towards the rate limit."""
     total = 0
     for bridge, packets, copies in frames:
         loop.at(bridge).openflow.send_frames(bridge, packets)
@@ -143,7 +157,7 @@ def announce_now(loop: LoopHandle, frames: Iterable[Frames]) -> int:
 
 
 def link_ports(topology: str, links: Iterable[Link], last_pass: Pass) -> Iterator[tuple[str, str, int]]:
-    """Yield the bridge, the endpoint behind the port and the port number for each port of the links."""
+    """Yield (bridge, connected endpoint, OpenFlow port number) for each port of the given links."""
     numbers = {} if last_pass.ovs is None else last_pass.ovs.ofports
     by_owner = {Owner(topology, f"links/{link_name(link)}"): link for link in links}
     for key, port in last_pass.desired.ovs.ports.items():

@@ -1,4 +1,7 @@
-"""Exponential back-off per entity: a failing entity is retried ever less often and delays no other."""
+"""Retry failed changes with exponential back-off.
+
+Each entity of a topology, such as a node or link, has its own back-off and does not delay other entities.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,12 @@ from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
 FIRST, LONGEST = 0.5, 30.0
-"""Seconds until the first retry, and the maximum between retries."""
+"""The delay between retries starts at FIRST seconds, and doubles up to LONGEST seconds."""
 
 
 @dataclass(slots=True)
 class BackOff:
-    """`now` is a monotonic time in seconds throughout."""
+    """Tracks when to retry each failed entity. All times are seconds on the monotonic clock."""
 
     _tries: dict[Owner, int] = field(default_factory=dict)
     _due: dict[Owner, float] = field(default_factory=dict)
@@ -30,7 +33,7 @@ class BackOff:
         self._due.pop(owner, None)
 
     def forget(self, topology: str) -> None:
-        """Start afresh for every entity of a topology, e.g. because it was edited."""
+        """Reset the back-off of every entity in a topology, for example after the topology was edited."""
         for owner in [owner for owner in self._tries if owner.topology == topology]:
             self.succeeded(owner)
 
@@ -38,12 +41,15 @@ class BackOff:
         return self._due.get(owner, now) > now
 
     def allowed(self, changes: Sequence[Change]) -> list[Change]:
-        """The changes to entities that are not in back-off."""
+        """Return the changes that may be attempted now, because their entities are not in back-off."""
         now = time.monotonic()
         return [change for change in changes if not self.waiting(change.owner, now)]
 
     def note(self, failures: Set[Owner], tried: Set[Owner], overtaken: Set[Owner]) -> None:
-        """Record the results of a pass. overtaken: failed entities that need another change."""
+        """Update the back-off of each entity from the results of a reconcile pass.
+
+        `overtaken` holds the failed entities that now need a different change. Their back-off is reset.
+        """
         now = time.monotonic()
         # An entity can stop failing without a retry, for example if its topology no longer compiles. Its
         # overdue retry would otherwise start one pass after another.
@@ -55,5 +61,5 @@ class BackOff:
                 self.failed(owner, now)
 
     def next_due(self) -> float | None:
-        """When the next retry is due, or None where nothing failed."""
+        """Return the monotonic time of the next retry, or None if nothing has failed."""
         return min(self._due.values(), default=None)

@@ -1,7 +1,7 @@
-"""Keep a starting daemon from taking a NIC that the host has not finished configuring.
+"""Prevent a starting daemon from adding a NIC to a bridge before the host has configured the NIC.
 
 After a boot, a NIC that the host needs looks unused until its address arrives. A DHCP client receives no
-replies on a port of the kernel datapath, so taking the NIC at that time would disconnect the host.
+replies on a port of the kernel datapath, so adding the NIC too early would disconnect the host.
 """
 
 from __future__ import annotations
@@ -21,10 +21,14 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
-"""Seconds after which a shared NIC is taken anyway, because an address that arrives later still moves."""
+"""The daemon waits at most this many seconds for the host to configure a shared NIC.
+
+The daemon then adds the NIC to its bridge. An address that arrives later is still moved to the host's port on
+the bridge.
+"""
 
 SETTLE_INTERVAL: Final = 2.0
-"""Seconds that the host gets to add its remaining addresses and routes to a NIC."""
+"""Once a NIC is configured, the host gets this many seconds to add further addresses and routes."""
 
 
 def configuration_of(use: DeviceUse) -> set[str]:
@@ -41,7 +45,10 @@ def configuration_of(use: DeviceUse) -> set[str]:
 
 
 class BootGuard(Watcher):
-    """Records how the host uses its NICs, and reports a NIC as in use until that configuration is back."""
+    """Records how the host has configured its NICs.
+
+    After a reboot, a recorded NIC is reported as in use until the host has restored its configuration.
+    """
 
     def __init__(
         self,
@@ -53,7 +60,8 @@ class BootGuard(Watcher):
         self._read_uses = read_uses
         self._clock = clock
         shared, released = records.shared.read(), records.take_released()
-        # A shared NIC that was not released may be configured through its host port, which must not wait.
+        # Do not wait for a shared NIC that was not returned to the host. The host may configure its own port
+        # on the bridge instead of the NIC, so creating that port must not be delayed.
         self._awaited = {nic for nic in records.used.read() if nic in released or nic not in shared}
         self._deadlines = dict.fromkeys(released, clock() + SHARED_NIC_TIMEOUT)
         self._recorded_state: object = None
@@ -67,7 +75,8 @@ class BootGuard(Watcher):
             present, deadline = configuration_of(use), self._deadlines.get(nic)
             if deadline is not None and expected <= present:
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
-            # A NIC that is not shared has no deadline. Any configuration keeps the daemon from taking it.
+            # A NIC that is not shared with the host has no deadline. The wait ends when the NIC has any
+            # configuration, which itself prevents the daemon from adding the NIC to a bridge.
             if not expected or (present if deadline is None else now >= deadline):
                 self._awaited.discard(nic)
             else:
@@ -76,9 +85,10 @@ class BootGuard(Watcher):
         return uses
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Update the records if the uplinks or their devices have changed."""
+        """Update the saved NIC configurations if a reconcile pass found changed uplinks or devices."""
         desired = after.desired
-        # A topology that does not compile lists no uplinks, but the host still needs their records.
+        # Keep the saved NIC configurations if a topology fails to compile. The desired state then lacks the
+        # topology's uplinks, although the host still uses them.
         if after.stale or desired.faults or after.netlink is None or after.ovs is None:
             return
         left_to_host, devices = coming(desired.uplinks, after.ovs), after.netlink.addressed
@@ -88,7 +98,8 @@ class BootGuard(Watcher):
         observed = {name: devices.get(name) for name in (*host_devices, *host_devices.values())}
         state = left_to_host, desired.netlink.host_ports, observed
         if state != self._recorded_state:
-            with suppress(VswitchctlError):  # The next pass reports the error, and records again.
+            # The next reconcile pass reports the error and retries the update.
+            with suppress(VswitchctlError):
                 self._record_shared(desired, devices)
                 self._record_used(host_devices)
                 self._recorded_state = state
@@ -101,7 +112,10 @@ class BootGuard(Watcher):
         records.write(texts)
 
     def _record_used(self, host_devices: Mapping[str, str]) -> None:
-        """Record the configuration of each NIC. `host_devices` names the device that has it now."""
+        """Save which kinds of configuration the host has on each NIC.
+
+        `host_devices` maps each NIC to the device that currently holds the NIC's configuration.
+        """
         texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}
         for nic, device in host_devices.items():

@@ -32,8 +32,11 @@ from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with
 LOG = logging.getLogger(__name__)
 
 RETRY_FACTOR: Final = 10
-"""An unchanged topology that failed is compiled again after this many times the duration of the failed
-attempt. A large faulty topology therefore takes little time from the other topologies."""
+"""This factor sets the delay before a failed, unchanged topology is compiled again.
+
+The delay is the duration of the failed attempt multiplied by this factor. A large faulty topology therefore
+takes little time from the other topologies.
+"""
 
 
 class _Fault(NamedTuple):
@@ -51,7 +54,7 @@ class ContainedCompiler:
     """
 
     def __init__(self, compiler: Compiler, on_topology: Callable[[str], None]) -> None:
-        """`on_topology` is called with the name of each topology before that topology is compiled."""
+        """Wrap `compiler`. `on_topology` is called with each topology's name before it is compiled."""
         self._compiler = compiler
         self._on_topology = on_topology
         self._current = "", 0.0
@@ -60,7 +63,7 @@ class ContainedCompiler:
         self._cookies: dict[str, Mapping[int, Owner]] = {}
 
     def remember(self, desired: DesiredState) -> None:
-        """Record the result of a finished pass."""
+        """Record the desired state of a finished reconcile pass, and forget the resolved errors."""
         for name in self._last.faults.keys() - desired.faults.keys():
             LOG.info("topology '%s' can be compiled again", name, extra=about(whole_topology(name)))
         self._last = desired
@@ -70,7 +73,10 @@ class ContainedCompiler:
     def compile(
         self, intent: Intent, facts: Facts, netlink: ObservedNetlink, ovs: ObservedOvs, keep: str
     ) -> DesiredState:
-        """Return the desired state of the host. See `Compiler.compile` for `keep`."""
+        """Compile the desired state of the host, leaving topologies with errors unchanged.
+
+        `keep` names a topology that stays in the compiler's cache even if it is not in `intent`.
+        """
         faults = {
             name: fault
             for name, fault in self._faults.items()
@@ -96,7 +102,9 @@ class ContainedCompiler:
                     continue
                 if culprit is None or (culprit in faults and not with_underlay):
                     raise
-                if culprit in faults:  # The existing tunnels fail too, so leave the underlay unchanged.
+                # Even the faulty topology's existing tunnels fail to compile, so leave the underlay
+                # unchanged.
+                if culprit in faults:
                     with_underlay = False
                     continue
                 faults[culprit] = self._record(intent[culprit], error, began)
@@ -128,10 +136,10 @@ class ContainedCompiler:
         return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)
 
     def _record(self, stored: Stored, error: Exception, began: float) -> _Fault:
-        """Record a failed attempt, and log the error unless the previous attempt had the same error."""
+        """Record a failed compilation, and log the error unless the last attempt had the same error."""
         name, now = stored.topology.name, time.monotonic()
-        what = str(error) if isinstance(error, VswitchctlError) else f"{type(error).__name__}: {error}"
-        fault = _Fault(stored, f"cannot be compiled: {what}", now + RETRY_FACTOR * (now - began))
+        message = str(error) if isinstance(error, VswitchctlError) else f"{type(error).__name__}: {error}"
+        fault = _Fault(stored, f"cannot be compiled: {message}", now + RETRY_FACTOR * (now - began))
         if name not in self._faults or self._faults[name].reason != fault.reason:
             LOG.error(
                 "topology '%s' %s", name, fault.reason, exc_info=error, extra=about(whole_topology(name))
@@ -140,7 +148,10 @@ class ContainedCompiler:
         return fault
 
     def _waiting(self, desired: DesiredState, reasons: Mapping[str, str]) -> dict[Owner, str]:
-        """Return a reason for each healthy topology whose change to the underlay has to wait."""
+        """Return a status message for each healthy topology whose underlay change is blocked.
+
+        The underlay is left unchanged while the existing tunnels of a faulty topology fail to compile.
+        """
         reason = (
             f"the change to the underlay has to wait, because topology '{min(reasons)}' cannot be compiled"
         )
@@ -148,8 +159,10 @@ class ContainedCompiler:
         return {tunnels.owner: reason for tunnels in changed if tunnels.owner.topology not in reasons}
 
     def _cookies_of(self, topology: str) -> Mapping[int, Owner]:
-        """Return the owners of the flows that a topology had in the last pass."""
+        """Return a topology's flow cookies from the last reconcile pass, each with its owning entity."""
         if topology not in self._cookies:
             owners = self._last.cookies.items()
-            self._cookies[topology] = {mark: owner for mark, owner in owners if owner.topology == topology}
+            self._cookies[topology] = {
+                cookie: owner for cookie, owner in owners if owner.topology == topology
+            }
         return self._cookies[topology]

@@ -1,4 +1,4 @@
-"""Diff of desired and observed devices as an ordered plan, each change with its reason. Pure."""
+"""Compare the desired and the observed devices, and plan the necessary changes in order."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ from vswitchctl.reconcile.diff import Delta, diff
 
 @dataclass(frozen=True, slots=True)
 class WiringPlan:
-    """Device changes in the order they are made: additions and changes, then removals.
+    """The device changes of a reconcile pass, in execution order: additions and updates, then removals.
 
-    A port or device name is unique in Open vSwitch, so what moves between bridges leaves the old one in
-    `ovs_up`. The device of an underlay exists only while its bridge does.
+    Port and device names are unique in Open vSwitch, so a port that moves to another bridge is removed from
+    its old bridge early, in `ovs_up`. The internal device of an underlay bridge exists only while that bridge
+    exists, so underlays are added after the bridges and removed before the bridges.
     """
 
     netlink_up: list[Change] = field(default_factory=list)
@@ -50,12 +51,16 @@ class WiringPlan:
 def plan_wiring(
     desired_netlink: NetlinkState, desired_ovs: OvsState, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> WiringPlan:
-    """Every device change that makes the observed state the desired one."""
+    """Return the device changes that turn the observed state into the desired state."""
     return WiringPlanner().plan(desired_netlink, desired_ovs, netlink, ovs)
 
 
 class WiringPlanner:
-    """Incremental planner: skips a kind where both states are the same objects as before."""
+    """Plans device changes incrementally.
+
+    For each kind of device, the planner reuses its previous result if the desired and the observed state are
+    the same objects as in the previous call.
+    """
 
     def __init__(self) -> None:
         self._changes = {kind: Latest(partial(_changes, kind)) for kind in Kind}
@@ -63,7 +68,7 @@ class WiringPlanner:
     def plan(
         self, desired_netlink: NetlinkState, desired_ovs: OvsState, netlink: ObservedNetlink, ovs: ObservedOvs
     ) -> WiringPlan:
-        """See `plan_wiring`."""
+        """Return the device changes that lead to the desired state, reusing cached comparisons."""
         observed = _with_broken(netlink)
         changes = self._changes
         links = [
@@ -77,7 +82,8 @@ class WiringPlanner:
             *changes[Kind.BRIDGE](desired_ovs.bridges, ovs.owned.bridges),
             *changes[Kind.PORT](desired_ovs.ports, ovs.owned.ports),
         ]
-        # Behind the pairs: what the host has on one is moved before that is deleted.
+        # Removals run in reverse order. Listing host ports last ensures that the host's addresses are moved
+        # off a veth pair before the pair is deleted.
         links += changes[Kind.HOST_PORT](desired_netlink.host_ports, observed.host_ports)
         return _ordered(links, ports, changes[Kind.UNDERLAY](desired_netlink.underlays, observed.underlays))
 
@@ -93,11 +99,11 @@ def _ordered(links: Sequence[Change], ports: Sequence[Change], underlays: Sequen
     ]
     return WiringPlan(
         netlink_up=[
-            one for one in links if one.action is not Action.REMOVE and one.kind is not Kind.HOST_PORT
+            link for link in links if link.action is not Action.REMOVE and link.kind is not Kind.HOST_PORT
         ],
         ovs_up=[*moving, *(change for change in ports if change.action is not Action.REMOVE)],
         underlay_up=[change for change in underlays if change.action is not Action.REMOVE],
-        host_up=[one for one in links if one.action is not Action.REMOVE and one.kind is Kind.HOST_PORT],
+        host_up=[link for link in links if link.action is not Action.REMOVE and link.kind is Kind.HOST_PORT],
         underlay_down=[change for change in underlays if change.action is Action.REMOVE],
         ovs_down=[change for change in reversed(leaving) if change not in moving],
         netlink_down=[change for change in reversed(links) if change.action is Action.REMOVE],
@@ -105,7 +111,10 @@ def _ordered(links: Sequence[Change], ports: Sequence[Change], underlays: Sequen
 
 
 def leaving_first(removals: Iterable[Change], bridges: Iterable[Change]) -> list[Change]:
-    """Removals of ports from bridges that go to another datapath, which would take the devices along."""
+    """Return the port removals that must run before their bridges change the datapath type.
+
+    Otherwise, the bridge would move the devices of these ports to the new datapath.
+    """
     moving = {
         change.key
         for change in bridges
@@ -115,10 +124,10 @@ def leaving_first(removals: Iterable[Change], bridges: Iterable[Change]) -> list
 
 
 def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
-    """Ports to remove so that the next plan adds them and their devices are opened anew.
+    """Return removals for the ports whose devices were deleted and recreated with the same name.
 
-    A device that is deleted and made again under its name is another device, but ovs-vswitchd's userspace
-    datapath keeps the old one and forwards nothing: the port has its number, the device is not opened.
+    The userspace datapath of ovs-vswitchd keeps using the deleted device, so such a port keeps its number but
+    forwards nothing. The next plan adds the port again, which opens the new device.
     """
     return [
         Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, "the port's device was deleted")
@@ -128,18 +137,23 @@ def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
 
 
 def under_ports(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
-    """Whether any of these links is made under an existing port, which may still hold the former device."""
+    """Check whether any change creates a veth device that an existing Open vSwitch port refers to.
+
+    Such a port may still be attached to an earlier device with the same name.
+    """
     pairs = (change.desired for change in changes if change.kind is Kind.VETH)
-    made = {end.name for pair in pairs for end in (pair.a, pair.b)}
-    return bool(made) and any(
-        not made.isdisjoint(port.devices(key.name)) for key, port in ovs.owned.ports.items()
+    new_devices = {end.name for pair in pairs for end in (pair.a, pair.b)}
+    return bool(new_devices) and any(
+        not new_devices.isdisjoint(port.devices(key.name)) for key, port in ovs.owned.ports.items()
     )
 
 
 def cuts_off(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
-    """Whether a port takes an uplink's device from the host, which has no port of ours in its place yet.
+    """Check whether adding an uplink port would disconnect the host.
 
-    That cannot be made where a foreign device has its name. read: gives the devices that there are.
+    A host that shares an uplink needs a replacement device (its host port) before the uplink joins a bridge.
+    The host port cannot be created if another program's device has the same name. `read` returns the existing
+    devices.
     """
     return any(
         change.key.name in (device, host_port_peer(device)) and read().devices.get(spec.port) != spec.owner
@@ -148,7 +162,10 @@ def cuts_off(change: Change, desired: NetlinkState, read: Callable[[], ObservedN
 
 
 def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
-    """Removals of uplinks that the host had a port in place of, which is gone since a boot."""
+    """Return removals for the shared uplinks whose host port has disappeared in a reboot.
+
+    The host port is the device that the host uses while its NIC is attached to a bridge.
+    """
     ports = ovs.owned.ports
     return [
         Change(
@@ -168,7 +185,10 @@ def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
 
 
 def _names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
-    """Of a port and its devices, which may join a bond or leave one."""
+    """Return the names of a port and its devices.
+
+    The device names are needed to detect a device that joins or leaves a bond.
+    """
     return key.name, *spec.devices(key.name)
 
 
@@ -177,7 +197,10 @@ def _is_port(change: Change, action: Action) -> bool:
 
 
 def _with_broken(netlink: ObservedNetlink) -> NetlinkState:
-    """Owned links, plus pairs with an end missing: those equal no spec, so they are changed or removed."""
+    """Return the devices that vswitchctl owns, including veth pairs with a missing end.
+
+    A broken pair never equals a desired pair, so the plan either repairs or removes the broken pair.
+    """
     owned = netlink.owned
     if not netlink.broken:
         return owned
@@ -193,14 +216,14 @@ def _differences(kind: Kind, desired: Mapping[Any, Any], observed: Mapping[Any, 
     delta: Delta[Hashable, Any] = diff(desired, observed)
     for key, value in delta.add.items():
         yield Change(kind, Action.ADD, key, value.owner, value, None, "declared, not there")
-    for key, (there, value) in delta.change.items():
-        yield Change(kind, Action.CHANGE, key, value.owner, value, there, difference(there, value))
-    for key, there in delta.remove.items():
-        yield Change(kind, Action.REMOVE, key, _owner(key, there), None, there, "no longer declared")
+    for key, (actual, value) in delta.change.items():
+        yield Change(kind, Action.CHANGE, key, value.owner, value, actual, difference(actual, value))
+    for key, actual in delta.remove.items():
+        yield Change(kind, Action.REMOVE, key, _owner(key, actual), None, actual, "no longer declared")
 
 
 def _owner(key: Hashable, observed: Any) -> Owner:
-    """The owner of an observed resource; a broken pair's key is its owner's text."""
+    """Return the owner of an observed device. For a broken veth pair, parse the owner from `key`."""
     owner = getattr(observed, "owner", None)
     if isinstance(owner, Owner):
         return owner
@@ -209,7 +232,7 @@ def _owner(key: Hashable, observed: Any) -> Owner:
 
 
 def difference(there: Any, wanted: Any) -> str:
-    """What differs between two specs, in words: 'mtu 1500 -> 1400'."""
+    """Describe the differences between two device specifications, as in 'mtu 1500 -> 1400'."""
     if type(there) is not type(wanted):
         return "damaged: " + (
             "one end of the veth pair is missing or down" if isinstance(there, tuple) else "unreadable"

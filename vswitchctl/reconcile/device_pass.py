@@ -1,4 +1,4 @@
-"""Devices in one pass: bridges, namespaces, links and ports are made, removed, and read back."""
+"""Create, delete and verify bridges, namespaces, links and ports during a reconcile pass."""
 
 from __future__ import annotations
 
@@ -25,26 +25,32 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 OFPORT_WAIT = scaled(10.0)
-"""Seconds a pass waits for Open vSwitch to number new ports; later numbers come as events."""
+"""A reconcile pass waits this many seconds for Open vSwitch to assign numbers to new ports.
+
+A number that is assigned later triggers another pass.
+"""
 
 REMOVAL_WAIT = scaled(60.0)
-"""Seconds for Open vSwitch to take ports down: about 14 ms each on the userspace datapath."""
+"""Open vSwitch has this many seconds to delete ports.
+
+Deleting a port takes about 14 ms on the userspace datapath.
+"""
 
 SERVICE_TIMEOUT = scaled(0.5)
-"""Seconds that each DHCP service may add to a pass before the pass counts as hanging."""
+"""Each DHCP service extends the watchdog timeout of a reconcile pass by this many seconds."""
 
 
 def split(changes: Iterable[Change], is_first: Callable[[Change], bool]) -> tuple[list[Change], list[Change]]:
-    """Changes that satisfy the predicate, and the others."""
-    found: tuple[list[Change], list[Change]] = [], []
+    """Return two lists: the changes for which `is_first` is true, and the remaining changes."""
+    groups: tuple[list[Change], list[Change]] = [], []
     for change in changes:
-        found[not is_first(change)].append(change)
-    return found
+        groups[not is_first(change)].append(change)
+    return groups
 
 
 @contextmanager
 def beside(work: Callable[[], object] | None) -> Iterator[None]:
-    """Run this in another thread meanwhile; raises what it raised."""
+    """Run `work` in another thread during the `with` block, then wait and re-raise its exception."""
     if work is None:
         yield
         return
@@ -55,14 +61,17 @@ def beside(work: Callable[[], object] | None) -> Iterator[None]:
 
 
 def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner]:
-    """Owners for which every change left to do differs from those that were tried.
+    """Return the entities whose remaining changes all differ from the changes that were attempted.
 
-    As for a TAP that came and went: the failed change is obsolete, and the rest need not wait for back-off.
+    This happens, for example, if a TAP device disappears while it is being attached. The failed change is
+    then obsolete, so the entity's remaining changes need not wait for a back-off delay.
     """
-    known = {_what(change) for change in attempted}
-    tried = {owner for _, _, _, owner, _ in known}
-    left = [change for change in after if change.owner in tried]
-    return {change.owner for change in left} - {change.owner for change in left if _what(change) in known}
+    tried_keys = {_what(change) for change in attempted}
+    tried = {owner for _, _, _, owner, _ in tried_keys}
+    todo = [change for change in after if change.owner in tried]
+    return {change.owner for change in todo} - {
+        change.owner for change in todo if _what(change) in tried_keys
+    }
 
 
 def _what(change: Change) -> tuple[Kind, Action, object, Owner, object]:
@@ -72,15 +81,19 @@ def _what(change: Change) -> tuple[Kind, Action, object, Owner, object]:
 class DevicePass:
     """Brings the devices of a host to their desired state.
 
-    ovs, netlink, desired: as last read and compiled.
+    `ovs` and `netlink` hold the most recently observed state. `desired` holds the most recently compiled
+    state.
     """
 
     def __init__(
         self, state: HostState, flows: FlowPass, backoff: BackOff, begin: Begin, intent: Intent
     ) -> None:
-        """Read the host, and plan the changes. flows: of the same pass, for bridges with new ports."""
+        """Read the state of the host, and plan the device changes.
+
+        `flows` belongs to the same reconcile pass, and installs the flows for new ports early.
+        """
         self.overtaken = set[Owner]()
-        """Failed entities that need another change, which the next pass makes."""
+        """These entities failed but now need a different change, which the next pass applies."""
         self._state = state
         self._flows = flows
         self._backoff = backoff
@@ -93,7 +106,8 @@ class DevicePass:
         flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
-        # Open vSwitch first: a port that has a number in this read had its device opened before.
+        # Read Open vSwitch before the kernel. If a port has a number in the first read, the second read is
+        # then certain to show the port's device as opened.
         self.ovs = self._state.ovs.read()
         bridges = self.ovs.owned.bridges
         self._flows.replica.read_ahead(
@@ -108,10 +122,10 @@ class DevicePass:
         return without_held_pairs(plan, self.desired) if self.desired.faults else plan
 
     def add(self) -> None:
-        """Add and change devices, then ports, and let Open vSwitch number them.
+        """Create and update devices and ports, and wait for the OpenFlow port numbers.
 
-        Bridges come first, for Open vSwitch makes them in its own process while we make links; and links are
-        read back while it opens the ports.
+        Bridges come first, so that Open vSwitch creates the bridges while the daemon creates the kernel
+        devices. The daemon then reads the kernel devices back while Open vSwitch opens the ports.
         """
         plan, ovs, netlink = self._before, self._state.ovs, self._state.netlink
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
@@ -129,15 +143,15 @@ class DevicePass:
             self._count_as_gone({change.key for change in stale} - self.ovs.ofports.keys())
         ports = [change for change in plan.ovs_up if change.kind is Kind.PORT]
         ports = [change for change in ports if not cuts_off(change, self.desired.netlink, netlink.read)]
-        ahead = ovs.ofports_of(self._backoff.allowed(ports))
+        requested_numbers = ovs.ofports_of(self._backoff.allowed(ports))
         with beside(netlink.read if links else None):
             self._apply("ports", ovs.apply, ports)
-        self._flow_ahead(ahead)
+        self._flow_ahead(requested_numbers)
         self._apply("TAPs", netlink.apply, taps)
         if ports:
             netlink.read()
-            wanted = [key for key in self.desired.ovs.ports if key not in self.ovs.ofports]
-            ovs.wait_ofports(wanted, OFPORT_WAIT)
+            unnumbered = [key for key in self.desired.ovs.ports if key not in self.ovs.ofports]
+            ovs.wait_ofports(unnumbered, OFPORT_WAIT)
         self._state.protection.follow(self._intent, self.desired)
         self._state.protection.repair()
         if self._tried:
@@ -145,101 +159,115 @@ class DevicePass:
         self._state.set_uplinks_up(self.netlink, self.ovs)
         underlays = [change for change in plan.underlay_up if not self._awaits(change)]
         self._apply("underlay", self._apply_underlays, underlays)
-        hosts = [change for change in plan.host_up if self._is_connected(change)]
-        self._apply("addresses of the host", netlink.apply, hosts)
-        if underlays or hosts:
+        host_ports = [change for change in plan.host_up if self._is_connected(change)]
+        self._apply("addresses of the host", netlink.apply, host_ports)
+        if underlays or host_ports:
             self._plan()
         if self._state.services is not None:
             self._state.lock.progress("starting DHCP services", SERVICE_TIMEOUT * len(self.desired.services))
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
-        """Record ports as gone when the pass began. They get the same numbers again, and need their events.
+        """Record `ports` as missing at the start of the pass, so that adding them produces events.
 
-        A port that is deleted between the reads of Open vSwitch and of the kernel is one of these.
+        A recreated port gets its old number, and would otherwise look unchanged. This also covers a port that
+        is deleted after the pass has read Open vSwitch but before the pass has read the kernel.
         """
         pass_changes = self._flows.pass_changes
         if pass_changes.found is not None:
-            left = {key: number for key, number in pass_changes.found.ofports.items() if key not in ports}
-            pass_changes.found = replace(pass_changes.found, ofports=left)
+            remaining = {
+                key: number for key, number in pass_changes.found.ofports.items() if key not in ports
+            }
+            pass_changes.found = replace(pass_changes.found, ofports=remaining)
 
     def _is_connected(self, change: Change) -> bool:
-        """Whether an uplink and the host's port in its place are ports of the switch: else the host stays."""
-        there = {key.name for key in self.ovs.ofports}
-        return {change.key, host_port_peer(change.key)} <= there
+        """Check whether a shared uplink and the host's replacement device are both on the switch.
+
+        The host's addresses stay on the uplink until both ports exist.
+        """
+        port_names = {key.name for key in self.ovs.ofports}
+        return {change.key, host_port_peer(change.key)} <= port_names
 
     def _is_free(self, change: Change) -> bool:
-        """Whether a TAP is in no Linux bridge and goes into none: Open vSwitch can open it as it is.
+        """Check whether a change concerns a TAP device that neither joins nor leaves a Linux bridge.
 
-        ovs-vswitchd looks at all of its ports whenever a device changes, so this one is changed meanwhile.
+        Open vSwitch can open such a TAP device without preparation. ovs-vswitchd scans all ports after every
+        device change, so the daemon changes the TAP device while ovs-vswitchd is already adding ports.
         """
         return change.kind is Kind.TAP and not (
             self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
         )
 
     def _fill(self, plan: WiringPlan) -> Callable[[], None] | None:
-        """What makes the flows of the bridges that are new in this pass; None where there are none.
+        """Return a function that installs the flows of new bridges, or None if no bridge is new.
 
-        They are made by the numbers that the ports request, for Open vSwitch has nothing else to do while the
-        kernel makes devices.
+        The flows use the requested port numbers, so they can be installed before the ports exist. Open
+        vSwitch would otherwise be idle while the kernel creates the devices.
         """
-        made = (one for one in self._attempted if one.kind is Kind.BRIDGE and one.action is Action.ADD)
-        new = {one.key for one in made if one.owner not in self._failures}
-        if not new:
+        additions = (
+            change for change in self._attempted if change.kind is Kind.BRIDGE and change.action is Action.ADD
+        )
+        new_bridges = {change.key for change in additions if change.owner not in self._failures}
+        if not new_bridges:
             return None
-        ports = [one for one in plan.ovs_up if one.kind is Kind.PORT]
+        ports = [change for change in plan.ovs_up if change.kind is Kind.PORT]
         numbers = self._state.ovs.ofports_of(self._backoff.allowed(ports))
-        known = replace(self.ovs, ofports={**self.ovs.ofports, **numbers})
+        expected_ovs = replace(self.ovs, ofports={**self.ovs.ofports, **numbers})
 
         def fill() -> None:
-            desired = self._state.compile_ahead(self._intent, known, self.netlink)
-            self._flows.fill(desired, new, self.ovs.owned.bridges)
+            desired = self._state.compile_ahead(self._intent, expected_ovs, self.netlink)
+            self._flows.fill(desired, new_bridges, self.ovs.owned.bridges)
 
         return fill
 
     def _flow_ahead(self, ofports: Mapping[PortKey, int]) -> None:
-        """Make the flows of ports while Open vSwitch opens them. ofports: the numbers requested for them.
+        """Install the flows for new ports while Open vSwitch is still opening the ports.
 
-        Only on bridges with correct flows so far, where the cost is that of these ports alone.
+        `ofports` holds the requested port numbers. Only bridges whose flows are in sync are updated, because
+        on such a bridge only the flows of the new ports must be compared.
         """
         settled = self._flows.replica.settled
         numbers = {key: number for key, number in ofports.items() if settled(key.bridge) is not None}
         if numbers:
-            known = replace(self.ovs, ofports={**self.ovs.ofports, **numbers})
-            self.desired = self._state.compile_ahead(self._intent, known, self.netlink)
+            expected_ovs = replace(self.ovs, ofports={**self.ovs.ofports, **numbers})
+            self.desired = self._state.compile_ahead(self._intent, expected_ovs, self.netlink)
             bridges = sorted({key.bridge for key in numbers})
             self._flows.correct_ahead(self.desired, bridges, self.ovs.owned.bridges)
 
     def _awaits(self, change: Change) -> bool:
-        """Whether a change needs a device that ovs-vswitchd has yet to make, for which there is an event."""
+        """Check whether an underlay change needs a device that does not exist yet.
+
+        When ovs-vswitchd creates the device, an event triggers another reconcile pass.
+        """
         if change.kind is not Kind.UNDERLAY or change.desired is None:
             return False
         needed = {change.desired.device, *([change.key] if change.desired.has_bridge else [])}
         return not self.netlink.devices.keys() >= needed
 
     def remove(self) -> None:
-        """Remove what is no longer declared: ports and bridges, then links and namespaces."""
+        """Delete the obsolete ports and bridges, and then the obsolete links and namespaces."""
         faults, ovs = self.desired.faults, self._state.ovs
-        # A topology may fail to compile only after its new ports have received their numbers. Such a topology
-        # also keeps its old devices.
-        before = self._compare() if faults else self._before
+        # A compiler error can appear late in the pass, after new ports have received their numbers. In that
+        # case, plan the removals again, so that the faulty topology keeps its old devices.
+        plan = self._compare() if faults else self._before
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
             held = (name for name, spec in namespaces if spec.owner.topology in faults)
             self._state.services.retire({*self.desired.services, *held})
-        self._apply("underlay to remove", self._apply_underlays, before.underlay_down)
-        self._apply("ports and bridges to remove", ovs.apply, before.ovs_down)
-        is_held = any(self._is_held(change) for change in before.ovs_down)
-        returns = any(
+        self._apply("underlay to remove", self._apply_underlays, plan.underlay_down)
+        self._apply("ports and bridges to remove", ovs.apply, plan.ovs_down)
+        is_held = any(self._is_held(change) for change in plan.ovs_down)
+        returns_devices = any(
             change.kind is Kind.HOST_PORT or (change.kind is Kind.TAP and change.observed.former)
-            for change in before.netlink_down
+            for change in plan.netlink_down
         )
-        if is_held and returns:
-            # No device changes to a Linux bridge while it is a port of the kernel's datapath.
+        if is_held and returns_devices:
+            # A device cannot join a Linux bridge while it is still a port of the kernel datapath.
             self._await_removals()
-        self._apply("links and namespaces to remove", self._state.netlink.apply, before.netlink_down)
-        if is_held and not returns:
-            # ovs-vswitchd removes its ports meanwhile. A bridge's own device exists until it has.
+        self._apply("links and namespaces to remove", self._state.netlink.apply, plan.netlink_down)
+        if is_held and not returns_devices:
+            # ovs-vswitchd deletes its ports in the background. Wait for the deletion, because the internal
+            # device of a bridge exists until then.
             self._await_removals()
 
     def _await_removals(self) -> None:
@@ -247,12 +275,15 @@ class DevicePass:
         self._state.ovs.wait_applied(REMOVAL_WAIT)
 
     def _is_held(self, change: Change) -> bool:
-        """Whether ovs-vswitchd has a device to release. A TAP that is gone needs no wait."""
+        """Check whether a removal requires ovs-vswitchd to release a device that still exists."""
         devices = change.observed.devices(change.key.name) if change.kind is Kind.PORT else ()
         return not devices or not self.netlink.devices.keys().isdisjoint(devices)
 
     def _apply_underlays(self, changes: Sequence[Change], progress: Progress) -> list[Failure]:
-        """Add addresses before routes, remove them after: Open vSwitch needs one for a route."""
+        """Apply underlay changes, adding addresses before routes and deleting routes first.
+
+        Open vSwitch accepts a route only if the bridge has an address.
+        """
         netlink, routes = self._state.netlink, self._state.tunnel_routes
         if routes is None:
             return netlink.apply(changes, progress)
@@ -260,7 +291,7 @@ class DevicePass:
             return [*routes.apply(changes), *netlink.apply(changes, progress)]
         failures = netlink.apply(changes, progress)
         failed = {id(failure.change) for failure in failures}
-        return [*failures, *routes.apply([one for one in changes if id(one) not in failed])]
+        return [*failures, *routes.apply([change for change in changes if id(change) not in failed])]
 
     def _apply(
         self,
@@ -272,9 +303,9 @@ class DevicePass:
         if not allowed:
             return
         progress = self._begin(step, len(allowed))
-        for one in allowed:
-            what = f"{one.action} {one.kind} {one.name}"
-            LOG.info("%s for %s: %s", what, one.owner.text, one.reason, extra=about(one.owner))
+        for change in allowed:
+            summary = f"{change.action} {change.kind} {change.name}"
+            LOG.info("%s for %s: %s", summary, change.owner.text, change.reason, extra=about(change.owner))
         self._tried.update(change.owner for change in allowed)
         self._attempted.extend(allowed)
         for failure in apply(allowed, progress):
@@ -283,24 +314,27 @@ class DevicePass:
             self._failures[owner] = failure.message
 
     def outcomes(self, last: Mapping[str, Outcome]) -> dict[str, Outcome]:
-        """Read the devices back, and determine the outcome of each topology."""
+        """Read the devices again after the changes, and return the outcome of each topology."""
         unprotected = self._state.protection.repair()
         plan = self._plan() if self._tried else self._before
-        after = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
-        awaited, missing = split(after, self._awaits)
+        remaining = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
+        awaited, missing = split(remaining, self._awaits)
         pending = dict(self.desired.pending)
-        for one in awaited:
-            pending[one.owner] = f"device '{one.name}' or device '{one.desired.device}' does not exist yet"
+        for item in awaited:
+            pending[item.owner] = f"device '{item.name}' or device '{item.desired.device}' does not exist yet"
         errors, ports = self.ovs.errors, self.ovs.owned.ports
         pending |= {ports[key].owner: text for key, text in errors.items() if key in ports}
-        failures = {one.owner: f"{one.kind} '{one.name}': {one.reason}" for one in missing}
-        # An outside system's reason says more than "not there", also while a retry is due.
-        kept = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
-        failures |= {owner: kept[owner] for owner in failures.keys() & kept.keys() - self._tried}
+        failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
+        # While an entity waits for its retry, keep the last error from the kernel or Open vSwitch. That error
+        # is more useful than the generic reason "declared, not there".
+        last_failures = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
+        failures |= {
+            owner: last_failures[owner] for owner in failures.keys() & last_failures.keys() - self._tried
+        }
         faults = {whole_topology(name): reason for name, reason in self.desired.faults.items()}
-        wrong = {**self._failures, **self._flows.failures, **faults}
-        failures |= wrong
-        self.overtaken = overtaken(self._attempted, after) - wrong.keys()
+        new_failures = {**self._failures, **self._flows.failures, **faults}
+        failures |= new_failures
+        self.overtaken = overtaken(self._attempted, remaining) - new_failures.keys()
         # Every pass retries the compilation, so a topology's back-off ends when it compiles again.
         tried = self._tried | {whole_topology(name) for name in last}
         self._backoff.note(failures.keys(), tried, self.overtaken)

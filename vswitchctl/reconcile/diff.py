@@ -14,7 +14,11 @@ V = TypeVar("V")
 
 @dataclass(frozen=True, slots=True)
 class Delta(Generic[K, V]):
-    """add: key -> desired. change: key -> (observed, desired). remove: key -> observed."""
+    """The differences between a desired mapping and an observed mapping.
+
+    `add` holds the missing entries, and `remove` holds the unwanted entries. `change` maps each key whose
+    value differs to the pair (observed, desired).
+    """
 
     add: dict[K, V]
     change: dict[K, tuple[V, V]]
@@ -25,19 +29,20 @@ class Delta(Generic[K, V]):
 
 
 def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
-    """Compare two keyed states; cost is one look-up per key of either side."""
+    """Return the differences between two mappings, using one lookup for each key of each mapping."""
     if desired == observed:
         return Delta({}, {}, {})
     if not observed and isinstance(desired, dict):
-        return Delta(desired, {}, {})  # no copy of a new bridge's flows: nothing changes a `Delta`
+        # A `Delta` is never modified, so the flows of a new bridge need not be copied.
+        return Delta(desired, {}, {})
     add: dict[K, V] = {}
     change: dict[K, tuple[V, V]] = {}
     for key, value in desired.items():
-        there = observed.get(key)
-        if there is None:
+        actual = observed.get(key)
+        if actual is None:
             add[key] = value
-        elif there != value:
-            change[key] = (there, value)
+        elif actual != value:
+            change[key] = (actual, value)
     remove = {key: value for key, value in observed.items() if key not in desired}
     return Delta(add, change, remove)
 

@@ -1,8 +1,8 @@
-"""Drift: resources that were changed from outside vswitchctl, as a pass found them. Pure.
+"""Detect drift, which is a change that another program made to the resources of vswitchctl.
 
-A resource has drifted where it was as declared after the pass before, its declaration is the same, and it
-differs. A difference because the intent changed, or a fact such as a port's number, is no drift; nor is what
-could not be made yet.
+A resource has drifted if it was correct after the previous reconcile pass and now differs from its unchanged
+desired state. A difference is not drift if a changed topology or a changed fact, such as a port number,
+caused it. A resource that could not be created yet has not drifted either.
 """
 
 from __future__ import annotations
@@ -22,12 +22,16 @@ from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.passes import Pass, PassChanges
 
 SHOWN = 5
-"""Maximum number of an entity's resources that are named one by one."""
+"""A drift message lists at most this many resources of one entity."""
 
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """An entity that has drifted. what: each resource, with what was wrong. bridges: with drifted flows."""
+    """The drift of one entity of a topology, such as a node or a link.
+
+    `what` describes the problem with each resource. `bridges` names the bridges whose flows or meters have
+    drifted.
+    """
 
     owner: Owner
     what: tuple[str, ...]
@@ -47,30 +51,30 @@ class _Found(NamedTuple):
 
 
 def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Drift, ...]:
-    """Every entity that had drifted when the later pass began, in the order in which the pass found it."""
+    """Return the entities that drifted between two reconcile passes, in the order of detection."""
     if not before.outcomes or not (pass_changes.changes or pass_changes.flows or pass_changes.meters):
         return ()
-    seen = (
+    differences = (
         *_devices(before.desired, after.desired, pass_changes.changes),
         *_flows(before.desired, after.desired, pass_changes.flows),
         *_meters(before.desired, after.desired, pass_changes.meters),
     )
-    of: dict[Owner, list[_Found]] = defaultdict(list)
-    for found in seen:
-        if settled(before, found.owner):
-            of[found.owner].append(found)
+    by_owner: dict[Owner, list[_Found]] = defaultdict(list)
+    for difference in differences:
+        if settled(before, difference.owner):
+            by_owner[difference.owner].append(difference)
     return tuple(
         Drift(
             owner,
-            tuple({one.resource or one.what: one.what for one in found}.values()),
-            frozenset(one.bridge for one in found if one.bridge),
+            tuple({item.resource or item.what: item.what for item in items}.values()),
+            frozenset(item.bridge for item in items if item.bridge),
         )
-        for owner, found in of.items()
+        for owner, items in by_owner.items()
     )
 
 
 def settled(done: Pass, owner: Owner) -> bool:
-    """Whether an entity was as declared after a pass."""
+    """Check whether the entity `owner` was in its desired state after the reconcile pass `done`."""
     outcome = done.outcomes.get(owner.topology)
     return (
         outcome is not None
@@ -81,7 +85,7 @@ def settled(done: Pass, owner: Owner) -> bool:
 
 
 def healed(drift: Drift, after: Pass) -> bool:
-    """Whether what had drifted is as declared after a pass, or is not declared any more."""
+    """Check whether a reconcile pass has repaired the drift, or the entity is no longer declared."""
     if after.stale:
         return False
     if drift.owner.topology not in after.outcomes:
@@ -96,14 +100,14 @@ def _devices(was: DesiredState, now: DesiredState, changes: Iterable[Change]) ->
     for change in changes:
         before, after = _declared(was, change.kind), _declared(now, change.kind)
         if before.get(change.key) == after.get(change.key):
-            # Of a port that is taken out and put in again only the last change is reported.
+            # If a port is removed and added again, only the last change is reported.
             resource = f"{change.kind} {change.name}"
             yield _Found(change.owner, f"{resource}: {change.reason}", resource=resource)
 
 
 def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
     netlink, ovs = desired.netlink, desired.ovs
-    of: dict[Kind, Mapping[Any, object]] = {
+    by_kind: dict[Kind, Mapping[Any, object]] = {
         Kind.NAMESPACE: netlink.namespaces,
         Kind.LINUX_BRIDGE: netlink.linux_bridges,
         Kind.VETH: netlink.veths,
@@ -114,7 +118,7 @@ def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
         Kind.BRIDGE: ovs.bridges,
         Kind.PORT: ovs.ports,
     }
-    return of[kind]
+    return by_kind[kind]
 
 
 _WORDS = "missing", "altered", "not declared"
@@ -142,9 +146,10 @@ def _flows(
         before, after = was.flows.get(bridge), now.flows.get(bridge)
         if before is None or after is None or bridge not in now.ovs.bridges:
             continue
-        # Equal parts may be different objects. A flow that is in neither side has not changed.
-        gone, come = ({}, {}) if before is after else after.changed_since(before)
-        for word, values in _values(delta, gone, come):
+        # Different table objects may hold equal flows, so compare their content. A flow that is in neither
+        # `old_flows` nor `new_flows` has the same desired value as before.
+        old_flows, new_flows = ({}, {}) if before is after else after.changed_since(before)
+        for word, values in _values(delta, old_flows, new_flows):
             counts = Counter(map(_OWNERS_BYTES, values))
             for prefix, count in counts.items():
                 number = int.from_bytes(prefix, "big") << RULE_BITS
@@ -154,13 +159,19 @@ def _flows(
 
 
 _OWNERS_BYTES = itemgetter(slice(0, 8 - RULE_BITS // 8))
-"""The owner's bytes of a flow's value: the cookie without its rule number. There may be 100,000 flows."""
+"""This getter extracts the bytes of a flow's cookie that identify the owner, without the rule number.
+
+The getter must be fast, because it may be applied to 100,000 flows.
+"""
 
 
 def _values(
     delta: Delta[FlowKey, FlowValue], gone: FlowTable, come: FlowTable
 ) -> Iterator[tuple[str, Iterable[FlowValue]]]:
-    """(what is wrong, values of flows), without flows that a change of the intent explains."""
+    """Yield each kind of drift ('missing', 'altered', 'not declared') with the affected flow values.
+
+    Flows are skipped if a change of the desired state explains their difference.
+    """
     changed = {key: wanted for key, (_, wanted) in delta.change.items()}
     for word, flows in zip(_WORDS, (delta.add, changed, delta.remove), strict=True):
         if not gone and not come:
@@ -176,15 +187,18 @@ def _meters(
         if bridge not in now.ovs.bridges:
             continue
         before, after = was.meters.get(bridge, {}), now.meters.get(bridge, {})
-        for word, one, _ in _of(delta):
-            if before.get(one) == after.get(one):
-                owner = now.meter_owners.get((bridge, one), now.ovs.bridges[bridge].owner)
-                yield _Found(owner, _METER[word].format(meter=one, bridge=bridge), bridge)
+        for problem, meter_id, _ in _of(delta):
+            if before.get(meter_id) == after.get(meter_id):
+                owner = now.meter_owners.get((bridge, meter_id), now.ovs.bridges[bridge].owner)
+                yield _Found(owner, _METER[problem].format(meter=meter_id, bridge=bridge), bridge)
 
 
 def _of(delta: Delta[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
-    """(what is wrong, key, observed or desired value)."""
-    missing, altered, strange = _WORDS
+    """Yield (kind of drift, key, value) for each difference in `delta`.
+
+    The value is the observed value for an undeclared entry, and the desired value otherwise.
+    """
+    missing, altered, undeclared = _WORDS
     yield from ((missing, key, value) for key, value in delta.add.items())
     yield from ((altered, key, wanted) for key, (_, wanted) in delta.change.items())
-    yield from ((strange, key, value) for key, value in delta.remove.items())
+    yield from ((undeclared, key, value) for key, value in delta.remove.items())

@@ -1,6 +1,6 @@
-"""Computes the desired state of a topology that does not compile. The module is pure.
+"""Compute the desired state of a topology that does not compile.
 
-Such a topology is "held", which means that it stays as it is on the host. Its desired devices are the
+Such a topology is "held", which means that it stays unchanged on the host. Its desired devices are the
 observed devices, and not the devices from the last compilation. A daemon that has just started has no earlier
 result, and an earlier result may name a TAP device that now belongs to another VM.
 """
@@ -32,7 +32,7 @@ IsHeld = Callable[[Owner], bool]
 
 
 def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[TunnelEnds]:
-    """Yield the parts of the underlay that a topology's existing tunnels need, so that they are kept."""
+    """Yield the underlay addresses and routes that must stay for a topology's existing tunnels."""
     tunnels = [
         (port.tunnel, ovs.owned.bridges[key.bridge].datapath_type == "netdev")
         for key, port in ovs.owned.ports.items()
@@ -41,15 +41,17 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
     for underlay in netlink.owned.underlays.values():
         for address in sorted(underlay.addresses | underlay.on_device):
             local = ip_interface(address).ip
-            own = [(spec, userspace) for spec, userspace in tunnels if ip_interface(spec.local).ip == local]
-            if not own:
+            matching = [
+                (spec, userspace) for spec, userspace in tunnels if ip_interface(spec.local).ip == local
+            ]
+            if not matching:
                 continue
-            remotes = {ip_interface(spec.remote).ip for spec, _ in own}
+            remotes = {ip_interface(spec.remote).ip for spec, _ in matching}
             routes, kernel_routes = (
                 tuple(route for route in sorted(table, key=str) if ip_interface(route.to).ip in remotes)
                 for table in (underlay.routes, underlay.kernel_routes)
             )
-            udp_ports = tuple(sorted({spec.port for spec, userspace in own if userspace}))
+            udp_ports = tuple(sorted({spec.port for spec, userspace in matching if userspace}))
             owner = Owner(topology, f"hosts/{host}")
             yield TunnelEnds(owner, underlay.device, address, 0, routes, udp_ports, kernel_routes)
 
@@ -57,11 +59,11 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
 def with_held(
     desired: DesiredState, last: DesiredState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> DesiredState:
-    """Return the desired state together with everything that the held owners have on the host.
+    """Add the existing resources of topologies that do not compile to the desired state.
 
-    `last` is the desired state of the last pass. The flows and meters of a held bridge are copied from
-    `last`, so they are still repaired. If `last` has no flows for the bridge, as after a restart, the
-    bridge's flows are not changed.
+    `is_held` selects the entities whose resources must stay unchanged. The flows and meters of their bridges
+    are copied from `last`, the previous desired state, so that drift is still repaired. If `last` has no
+    flows for a bridge, as after a restart, the bridge's flows are not changed.
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
@@ -98,26 +100,29 @@ def with_cookies(desired: DesiredState, cookies: Mapping[int, Owner]) -> Desired
 
 
 def without_held_pairs(plan: WiringPlan, desired: DesiredState) -> WiringPlan:
-    """Return the plan without the deletion of damaged veth pairs of held topologies.
+    """Return a plan that keeps the damaged veth pairs of topologies that do not compile.
 
-    A pair with an end that is down is normally deleted and created again, which needs the compiler.
+    A damaged pair is normally deleted and recreated, but recreating the pair requires a compiled topology.
     """
-    kept = [change for change in plan.netlink_down if change.owner.topology not in desired.faults]
-    return replace(plan, netlink_down=kept)
+    removals = [change for change in plan.netlink_down if change.owner.topology not in desired.faults]
+    return replace(plan, netlink_down=removals)
 
 
 def _kept_ports(
     wanted: OvsState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> Iterator[tuple[PortKey, OvsPortSpec]]:
-    """Yield the ports of held owners, except for three kinds of ports that must be deleted.
+    """Yield the existing ports that stay in place while their topology does not compile.
 
-    The first kind is the port of a stopped VM, which would connect the next VM whose TAP device gets the same
-    name. The second kind is a device that another topology now declares. The third kind is an uplink that the
-    host shared before it rebooted, because that port would disconnect the host.
+    Three kinds of ports are omitted, because they must still be deleted:
+
+    - The port of a stopped VM would connect the next VM whose TAP device gets the same name.
+    - A port whose device another topology now declares would block that topology.
+    - The port of an uplink that the host shared before a reboot would disconnect the host.
     """
     claimed = {name for key, port in wanted.ports.items() for name in (key.name, *port.devices(key.name))}
     lost = {change.key for change in lost_uplinks(netlink, ovs)}
-    running = {tap.owner for tap in netlink.owned.taps.values()}  # A new TAP does not have our mark.
+    # The TAP device of a newly started VM is not included, because it has no ownership mark yet.
+    running = {tap.owner for tap in netlink.owned.taps.values()}
     for key, port in ovs.owned.ports.items():
         if not is_held(port.owner) or key in lost:
             continue
@@ -128,7 +133,7 @@ def _kept_ports(
 
 
 def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
-    """Return the desired resources together with the observed resources of held owners."""
+    """Return the desired resources plus the observed resources whose owner satisfies `is_held`."""
     kinds = {}
     for kind in fields(desired):
         held = {key: spec for key, spec in getattr(observed, kind.name).items() if is_held(spec.owner)}

@@ -1,4 +1,4 @@
-"""The hooks in a feature's `runtime.py`, through which the feature does background work in the daemon."""
+"""Define the hooks with which a feature's `runtime.py` runs background work in the daemon."""
 
 from __future__ import annotations
 
@@ -30,27 +30,29 @@ class RuntimeContext:
 
     loop: LoopHandle
     store: IntentDatabase
-    """The topologies that have a part on this host."""
+    """This store provides the topologies that have resources on this host."""
     peers: Peers
     appctl: Unixctl
     record_event: Callable[[NewEvent], object]
     subscribe: Callable[[Callable[[], None]], None]
-    """Registers a callback for changes in libvirt, the devices or the databases, for a worker that cannot
-    wait for the next pass. The callback must return at once."""
+    """This function registers a callback for changes in libvirt, the devices or the databases.
+
+    A worker uses the callback if it cannot wait for the next reconcile pass. The callback must not block.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class RuntimeHooks(Hooks):
-    """The daemon calls each of these functions once, when it starts."""
+    """The factories for a feature's background work. The daemon calls each factory once at startup."""
 
     module: ClassVar[str] = "runtime"
 
     workers: Callable[[RuntimeContext], Iterable[BackgroundWorker]] = lambda _: ()
-    """Creates the feature's workers. The daemon starts and closes them."""
+    """This hook creates the feature's background workers, which the daemon starts and closes."""
     announcements: Callable[[RuntimeContext], Iterable[AnnouncementSource[Any]]] = lambda _: ()
-    """Creates the sources that tell the announcer what to announce."""
+    """This hook creates the feature's sources of address announcements, such as gratuitous ARP."""
     status_reporter: Callable[[], StatusReporter] | None = None
-    """Creates a function that reports which entities the workers have not configured yet."""
+    """This hook creates a function that reports the entities that workers have not configured yet."""
 
 
 def create_feature_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:

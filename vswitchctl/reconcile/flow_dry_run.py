@@ -1,8 +1,8 @@
-"""Dry run of a topology's flows: asks the switch whether it accepts them, before anything is stored or made.
+"""Test whether the switch accepts a topology's flows before the topology is stored or applied.
 
-Only new flows are tried, and one of each kind, so the cost is that of the change and not of the bridge. It
-uses bundles that are discarded: openvswitch/ovs checks each flow as it is added to a bundle
-(handle_bundle_add in ofproto/ofproto.c).
+The dry run tests only one flow of each kind among the new flows, so its cost depends on the size of the
+change and not on the size of the bridge. The flows are sent in OpenFlow bundles that are then discarded. Open
+vSwitch validates each flow when it is added to a bundle (handle_bundle_add in ofproto/ofproto.c).
 """
 
 from __future__ import annotations
@@ -32,15 +32,16 @@ from vswitchctl.reconcile.protocol import Ovs
 from vswitchctl.time_scale import scaled
 
 APPLY_SECONDS = scaled(10.0)
-"""Timeout for ovs-vswitchd to make a bridge, which takes it some milliseconds."""
+"""ovs-vswitchd has this many seconds to create a bridge, which normally takes milliseconds."""
 
 
 @contextmanager
 def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
-    """Make a temporary bridge where there is none of ours on a datapath to ask; it forwards nothing.
+    """Create a temporary bridge for testing flows on a datapath that has no vswitchctl bridge.
 
-    It has our ownership mark and its topology's name: the next pass removes one that a crash leaves. Hold
-    the loop's lock. Raises Unreachable where it is not made.
+    The bridge forwards nothing. The bridge is marked as owned by `topology`, so the next reconcile pass
+    deletes it after a crash. The caller must hold the loop's lock. Raises Unreachable if the bridge cannot be
+    created.
     """
     name = device_name("", "probe", datapath)
     spec = OvsBridgeSpec(Owner(topology, f"nodes/{name}"), datapath)
@@ -64,7 +65,8 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
             )
         yield name
     finally:
-        with suppress(Unreachable):  # what the bridge refused is to be told; the next pass removes it
+        # A failed cleanup must not hide the test result. The next reconcile pass deletes the bridge.
+        with suppress(Unreachable):
             ovs.apply(
                 [
                     Change(
@@ -83,11 +85,15 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
 FEW = 3
 
 Rehearse = Callable[[FlowTable], Mapping[FlowKey, str]]
-"""Flows -> those that a switch refuses, with its reason."""
+"""A function of this type tests flows on a switch, and returns the error for each rejected flow."""
 
 
 class NewFlows(NamedTuple):
-    """Flows that a bridge is to get. there: whether it can be asked itself. target: all its desired flows."""
+    """The new flows to test for one bridge.
+
+    `there` is true if the bridge already exists on the desired datapath. `target` holds all desired flows of
+    the bridge.
+    """
 
     bridge: str
     spec: OvsBridgeSpec
@@ -97,9 +103,11 @@ class NewFlows(NamedTuple):
 
 
 class Refused(NamedTuple):
-    """Flows that a switch refuses for one reason. entities: what they are for -> its line, if known.
+    """A group of flows that a switch rejects for the same reason.
 
-    what: an action or a match. app: the one that the flows belong to, and in which table.
+    `entities` lists the topology entities that need the flows, each with its line in the topology file if
+    known. `what` describes the unsupported action or match. `app` names the app that generated the flows, and
+    `table` names their flow table.
     """
 
     bridge: str
@@ -112,7 +120,7 @@ class Refused(NamedTuple):
 
     @property
     def found(self) -> str:
-        """The refusal as a sentence, without the entities."""
+        """Return a message that explains why the switch rejects the flows."""
         where = "kernel" if self.datapath == "system" else "userspace"
         return (
             f"the {where} datapath of bridge '{self.bridge}' does not support the {self.what}. App "
@@ -130,31 +138,36 @@ class Refused(NamedTuple):
 
 
 def refuse_flows(loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
-    """Raise Conflict where a switch of this host would refuse new flows of the candidate.
+    """Raise Conflict if a switch on this host would reject new flows of the topology `candidate`.
 
-    desired: of the host, with the candidate. Where no switch answers nothing is refused, for flows wait for
-    one. Nor are flows that the topology has already: it can be mended step by step. Pause the loop first.
+    `desired` is the host's desired state, including `candidate`. The caller must pause the loop first.
+
+    An unreachable switch causes no error, because its flows are installed when the switch returns. Flows that
+    the topology already has are not tested, so that the user can fix a topology step by step.
     """
-    known = loop.snapshot().last_pass.desired.flows
+    last_flows = loop.snapshot().last_pass.desired.flows
     with suppress(RetryableError), closing(Rehearsal(loop, candidate, desired, ovs)) as rehearsal:
         for bridge, spec, target in _bridges(candidate, desired):
-            there = ovs.owned.bridges.get(bridge)
-            stays = there is not None and there.datapath_type == spec.datapath_type
+            existing = ovs.owned.bridges.get(bridge)
+            stays = existing is not None and existing.datapath_type == spec.datapath_type
             with suppress(RetryableError):
                 if not stays:
-                    coming = target.whole
-                elif bridge in known:
-                    coming = _new(*target.changed_since(known[bridge]))
+                    new_flows = target.whole
+                elif bridge in last_flows:
+                    new_flows = _new(*target.changed_since(last_flows[bridge]))
                 else:
-                    coming = _new(loop.flows(bridge).owned, target)
-                for one in rehearsal.refused(NewFlows(bridge, spec, stays, coming, target)):
-                    named = ", ".join(f"{name} ({at})" if at else name for name, at in one.entities[:FEW])
-                    more = f" and {len(one.entities) - FEW} more" if len(one.entities) > FEW else ""
-                    raise Conflict(f"{named}{more}: {one.found}", one.remedy)
+                    new_flows = _new(loop.flows(bridge).owned, target)
+                for group in rehearsal.refused(NewFlows(bridge, spec, stays, new_flows, target)):
+                    named = ", ".join(f"{name} ({at})" if at else name for name, at in group.entities[:FEW])
+                    more = f" and {len(group.entities) - FEW} more" if len(group.entities) > FEW else ""
+                    raise Conflict(f"{named}{more}: {group.found}", group.remedy)
 
 
 def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
-    """Refusals of declared flows that are missing. Pause the loop first. Raises Unreachable, ApplyError."""
+    """Test the flows of a topology that are missing from its bridges, and yield the rejections.
+
+    The caller must pause the loop first. Raises Unreachable or ApplyError.
+    """
     desired, ovs = loop.snapshot().last_pass.desired, loop.ovs.read()
     for bridge, spec, target in _bridges(stored, desired):
         if bridge in ovs.owned.bridges and not loop.preview.is_in_sync(bridge):
@@ -175,10 +188,13 @@ def _new(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey, FlowValue]) -> 
 
 
 class Rehearsal:
-    """Tries the flows of several bridges. What a datapath has accepted for one is not tried for the next.
+    """Tests the flows of several bridges without installing the flows.
 
-    Close it: a temporary bridge, of which each datapath needs one at most, exists until then. What the
-    last one accepted holds for as long as the apply of a plan is expected.
+    If a datapath accepts a kind of flow for one bridge, that kind is not tested again for other bridges.
+
+    The test creates at most one temporary bridge for each datapath. Call `close` to delete these bridges. The
+    results from a temporary bridge are cached for PLAN_CACHE_TIMEOUT, so that an apply can reuse the results
+    of its plan.
     """
 
     def __init__(self, loop: LoopHandle, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
@@ -192,87 +208,102 @@ class Rehearsal:
         self._made = ExitStack()
 
     def close(self) -> None:
-        """Remove temporary bridges. Raises Unreachable."""
+        """Delete the temporary test bridges. Raises Unreachable."""
         self._made.close()
 
     def refused(self, question: NewFlows) -> list[Refused]:
-        """Group the refusals by reason. Raises Unreachable, ApplyError."""
+        """Test the new flows of a bridge, and return the rejected flows grouped by reason.
+
+        Raises Unreachable or ApplyError.
+        """
         kinds = defaultdict[FlowKind, list[FlowKey]](list)
         for key, value in question.flows.items():
             kinds[self._kind(key, value)].append(key)
         datapath, bridge = question.spec.datapath_type, self._bridge_to_ask(question)
-        accepted, (asked, known) = (
+        accepted, (probed_at, cached_kinds) = (
             self._accepted[datapath],
             self._loop.preview.probed.get(datapath, (-inf, set())),
         )
-        if bridge is None and monotonic() < asked + PLAN_CACHE_TIMEOUT:
-            accepted |= known & kinds.keys()
-        some = {
+        if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
+            accepted |= cached_kinds & kinds.keys()
+        samples = {
             keys[0]: unmetered(question.flows[keys[0]])
-            for of_kind, keys in kinds.items()
-            if of_kind not in accepted
+            for kind, keys in kinds.items()
+            if kind not in accepted
         }
-        if not some:
+        if not samples:
             return []
-        alike = defaultdict[tuple[str, str, str, str], list[tuple[str, str | None]]](list)
+        by_reason = defaultdict[tuple[str, str, str, str], list[tuple[str, str | None]]](list)
         rehearse = self._ask(question, bridge)
-        refusals = rehearse(some)
-        for key, said in refusals.items():
-            flows = [Flow(one, question.flows[one]) for one in kinds[self._kind(key, question.flows[key])]]
-            code = next(iter(re.findall(r"OFP[A-Z]+_[A-Z_]+", said)[-1:]), said)
-            about = (
-                _culprit(Flow(key, some[key]), rehearse),
+        refusals = rehearse(samples)
+        for key, message in refusals.items():
+            flows = [
+                Flow(similar, question.flows[similar])
+                for similar in kinds[self._kind(key, question.flows[key])]
+            ]
+            code = next(iter(re.findall(r"OFP[A-Z]+_[A-Z_]+", message)[-1:]), message)
+            reason = (
+                _culprit(Flow(key, samples[key]), rehearse),
                 _app(question, key),
                 describe(flows[0]).table_name,
             )
-            alike[*about, code] += [
+            by_reason[*reason, code] += [
                 _entity(self._stored, flow, self._desired, question.bridge) for flow in flows
             ]
         accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
         if bridge is None:
             self._loop.preview.probed[datapath] = monotonic(), accepted
         place = question.bridge, datapath
-        return [Refused(*place, tuple(dict.fromkeys(names)), *about) for about, names in alike.items()]
+        return [Refused(*place, tuple(dict.fromkeys(names)), *reason) for reason, names in by_reason.items()]
 
     def _bridge_to_ask(self, question: NewFlows) -> str | None:
-        """The bridge itself, or another one of ours on its datapath; None where none has a session."""
+        """Choose a connected bridge on which to test the flows, or return None if there is none.
+
+        The target bridge is preferred. Any other vswitchctl bridge on the same datapath can replace it.
+        """
         datapath = question.spec.datapath_type
-        alike = [
-            name for name, one in sorted(self._ovs.owned.bridges.items()) if one.datapath_type == datapath
+        same_datapath = [
+            name for name, spec in sorted(self._ovs.owned.bridges.items()) if spec.datapath_type == datapath
         ]
-        able = (question.bridge, *alike) if question.there else alike
-        return next((name for name in able if self._loop.openflow.connected(name)), None)
+        candidates = (question.bridge, *same_datapath) if question.there else same_datapath
+        return next((name for name in candidates if self._loop.openflow.connected(name)), None)
 
     def _ask(self, question: NewFlows, bridge: str | None) -> Rehearse:
-        """Rehearse on this bridge, or else on a temporary one."""
+        """Return a function that tests flows on `bridge`, or on a temporary bridge if that is None."""
         datapath, openflow = question.spec.datapath_type, self._loop.openflow
         if bridge is not None:
-            return lambda flows: {one.key: one.message for one in openflow.rehearse(bridge, flows)}
+            return lambda flows: {error.key: error.message for error in openflow.rehearse(bridge, flows)}
         if datapath not in self._probes:
-            made = probe_bridge(self._loop.ovs, datapath, question.spec.owner.topology)
-            self._probes[datapath] = self._made.enter_context(made)
+            temporary_bridge = probe_bridge(self._loop.ovs, datapath, question.spec.owner.topology)
+            self._probes[datapath] = self._made.enter_context(temporary_bridge)
         probe = self._probes[datapath]
-        return lambda flows: {one.key: one.message for one in openflow.rehearse_apart(probe, flows)}
+        return lambda flows: {error.key: error.message for error in openflow.rehearse_apart(probe, flows)}
 
 
 def _culprit(flow: Flow, rehearse: Rehearse) -> str:
-    """What of a refused flow the switch cannot do: each of its actions is tried by itself."""
+    """Describe the part of a rejected flow that the switch does not support.
+
+    Each action is tested separately, and then the match is tested without actions.
+    """
     for action, alone in by_action(flow.value):
         if rehearse({flow.key: alone}):
             return f"action '{actions_text(action)}'"
-    said = describe(flow)
+    described = describe(flow)
     only_match = rehearse({flow.key: flow.value[:HEAD]})
-    return f"match '{said.match_text}'" if only_match else f"actions '{said.actions_text}'"
+    return f"match '{described.match_text}'" if only_match else f"actions '{described.actions_text}'"
 
 
 def _app(question: NewFlows, key: FlowKey) -> str:
     return next(
-        name for name, parts in question.target.apps.items() if any(key in one for one in parts.values())
+        name for name, parts in question.target.apps.items() if any(key in flows for flows in parts.values())
     )
 
 
 def _entity(stored: Stored, flow: Flow, desired: DesiredState, bridge: str) -> tuple[str, str | None]:
-    """What a flow is for, and its line. One without a known owner belongs to the bridge."""
-    found = resolve(cookie(flow.value), desired.cookies)
-    entity, rule = (f"nodes/{bridge}", 0) if found is None else (found[0].entity, found[1])
+    """Return the topology entity that owns a flow, and the entity's line in the topology file.
+
+    A flow without a known owner is attributed to its bridge.
+    """
+    origin = resolve(cookie(flow.value), desired.cookies)
+    entity, rule = (f"nodes/{bridge}", 0) if origin is None else (origin[0].entity, origin[1])
     return entity, stored.source(entity, rule)

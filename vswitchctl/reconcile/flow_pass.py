@@ -1,4 +1,7 @@
-"""Flows and meters in one pass: each bridge is corrected in one bundle, and read back."""
+"""Update the flows and meters of all bridges during a reconcile pass.
+
+The flows of each bridge are changed in one OpenFlow bundle, and then read back for verification.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +27,13 @@ from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
 from vswitchctl.time_scale import scaled
 
 NEW_SECONDS = scaled(1.0)
-"""Timeout for ovs-vswitchd to make new bridges, which takes it some milliseconds. `correct` waits longer."""
+"""The early installation of flows waits this many seconds for ovs-vswitchd to create new bridges.
+
+Creating a bridge normally takes milliseconds. `FlowPass.correct` later waits longer for a slow bridge.
+"""
 
 AT_ONCE = 8
-"""Maximum number of bridges with flows that are corrected at the same time."""
+"""A reconcile pass updates the flows of at most this many bridges in parallel."""
 
 
 class FlowPass:
@@ -41,7 +47,10 @@ class FlowPass:
         begin: Begin,
         on_step: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """`on_step` is called with a description before each step that waits for a bridge."""
+        """Prepare the flow updates of one reconcile pass.
+
+        `on_step` is called with a description before each step that waits for a bridge.
+        """
         self._on_step = on_step
         self.replica = replica
         self.pass_changes = PassChanges()
@@ -56,13 +65,16 @@ class FlowPass:
         self._flushing = Lock()
         self._unanswered: set[str] = set()
         self._former: dict[str, tuple[PartedTable, ObservedFlows]] = {}
-        """Flows that bridges had before this pass changed them, while nothing has failed there; and the read
-        that they were equal to: a later one may have changes of others."""
+        """This mapping stores each bridge's previous desired flows and the observed flows that matched them.
+
+        An entry is dropped if an update of the bridge fails. An entry is valid only for that same
+        `ObservedFlows` object, because a later read may contain changes by other programs.
+        """
 
     def fill(self, desired: DesiredState, new: Collection[str], existing: Collection[str]) -> None:
-        """Make the flows of new bridges while their ports' devices are made.
+        """Install the flows of new bridges while the kernel is still creating their port devices.
 
-        `correct` retries what fails, and reports the error.
+        Failures are ignored here, because `correct` later retries the flows and reports the errors.
         """
         self._plan(desired, {*existing, *new})
         self._reach(NEW_SECONDS)
@@ -74,17 +86,20 @@ class FlowPass:
     def correct_ahead(
         self, desired: DesiredState, bridges: Collection[str], existing: Collection[str]
     ) -> None:
-        """Correct these bridges while Open vSwitch opens their new ports. existing: others that there are."""
+        """Update the meters and flows of `bridges` while Open vSwitch is opening their new ports.
+
+        `existing` names the other bridges that exist.
+        """
         self._plan(desired, {*existing, *bridges})
         for bridge in bridges:
             try:
                 self._meter(bridge)
                 self._flow(bridge)
-            except RetryableError:  # `correct` retries it, and reports the error
+            except RetryableError:  # The method `correct` later retries this bridge and reports the error.
                 self._former.pop(bridge, None)
 
     def correct(self, desired: DesiredState, bridges: Collection[str]) -> None:
-        """Correct every bridge that is desired and exists. bridges: those that exist."""
+        """Update the meters and flows of all desired bridges. `bridges` names the bridges that exist."""
         self._plan(desired, bridges)
         self._reach(SESSION_TIMEOUT)
         self._correct(self._answering())
@@ -92,7 +107,7 @@ class FlowPass:
             self._on(bridge, self._unmeter)
 
     def _reach(self, timeout: float) -> None:
-        """Wait for sessions with all bridges, and learn which zones they use."""
+        """Wait for OpenFlow sessions with all bridges, and learn which conntrack zones they use."""
         bridges = [*self._there, *self._held_without_flows()]
         self._openflow.connect(bridges)
         self.replica.keep(bridges)
@@ -110,13 +125,18 @@ class FlowPass:
         return [name for name in self._existing & bridges.keys() if bridges[name].owner.topology in faults]
 
     def _held_without_flows(self) -> list[str]:
-        """Return the held bridges whose flows are not changed. They still need a session for packet-ins."""
+        """Return the bridges that have no desired flows because their topology does not compile.
+
+        The flows of these bridges stay unchanged, but the bridges still need a session for packet-in
+        messages.
+        """
         return [bridge for bridge in self._held() if bridge not in self._desired.flows]
 
     def _keep_held_zones_closed(self) -> None:
-        """Prevent interfaces from getting a conntrack zone that the flows of a held bridge still use."""
+        """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
         for held in self._held():
-            if held in self._unanswered:  # `_old_users` names this bridge.
+            # A bridge that does not reply already blocks the reuse of zones (see `_old_users`).
+            if held in self._unanswered:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
             for bridge, uses in list(self._handover.waiting.items()):
@@ -135,18 +155,21 @@ class FlowPass:
         self._there = sorted(name for name in desired.flows if name in self._existing)
 
     def _correct(self, bridges: Collection[str]) -> None:
-        """Correct meters, then the flows of several bridges at once: each waits for the same ovs-vswitchd."""
+        """Update the meters of the bridges, and then update their flows in parallel.
+
+        Parallel updates overlap the time that each bridge spends waiting for the same ovs-vswitchd.
+        """
         for bridge in bridges:
             self._on(bridge, self._meter)
-        bridges = [one for one in bridges if one not in self._unanswered]
-        changed = [one for one in bridges if self.replica.settled(one) is not self._desired.flows[one]]
+        bridges = [name for name in bridges if name not in self._unanswered]
+        changed = [name for name in bridges if self.replica.settled(name) is not self._desired.flows[name]]
         if len(changed) < 2:
             for bridge in changed:
                 self._on(bridge, self._flow)
             return
         with ThreadPoolExecutor(min(len(changed), AT_ONCE), "flows") as threads:
             for _ in threads.map(lambda bridge: self._on(bridge, self._flow), changed):
-                continue  # raises what one of them raised
+                continue  # Iterating over the results re-raises any exception from the worker threads.
 
     def _on(self, bridge: str, do: Callable[[str], None]) -> None:
         self._on_step(f"waiting for bridge '{bridge}'")
@@ -169,13 +192,17 @@ class FlowPass:
             return
         if settled is not None:
             self._former[bridge] = settled, observed
-            self.replica.unsettle(bridge)  # until they are right: a pass may fail, or be cut short
+            # Mark the bridge as out of sync until its flows are verified, because the pass may fail or be
+            # interrupted.
+            self.replica.unsettle(bridge)
         before, read = self._former.get(bridge, (None, None))
         if before is not None and read is observed:
             if self._flow_parts(bridge, target, before, observed):
                 self.replica.settle(bridge, target)
                 return
-            observed = self.replica.flows(bridge)  # they may be right, read whole after many changes
+            # Fetch the cached flows again. A large update reloads the whole cache, so the incremental check
+            # can fail although the flows are correct.
+            observed = self.replica.flows(bridge)
         whole = target.whole
         if observed.owned != whole:
             is_open = self._open_new(bridge, self._zones.given(whole, observed.owned))
@@ -188,26 +215,31 @@ class FlowPass:
     def _flow_parts(
         self, bridge: str, target: PartedTable, before: PartedTable, observed: ObservedFlows
     ) -> bool:
-        """Correct only flows in parts that differ from `before`, which is what is there.
+        """Update only the flows that differ between `target` and the installed table `before`.
 
-        False where they are not right after that, or where the whole bridge has to be compared.
+        Returns False if the flows are still incorrect, or if all flows of the bridge must be compared.
         """
-        was, now = target.changed_since(before)
-        taken = (key for key in now if key not in was and (key in observed.owned or key in observed.foreign))
-        if any(taken) or not self._open_new(bridge, self._zones.given(now, was)):
+        old, new = target.changed_since(before)
+        conflicts = (
+            key for key in new if key not in old and (key in observed.owned or key in observed.foreign)
+        )
+        if any(conflicts) or not self._open_new(bridge, self._zones.given(new, old)):
             return False
-        self._make(bridge, now, was, {})
-        found = self.replica.flows(bridge)
-        return found is observed and all(
-            found.owned.get(key) == now.get(key) for key in was.keys() | now.keys()
+        self._make(bridge, new, old, {})
+        installed = self.replica.flows(bridge)
+        return installed is observed and all(
+            installed.owned.get(key) == new.get(key) for key in old.keys() | new.keys()
         )
 
     def _make(
         self, bridge: str, desired: FlowTable, there: FlowTable, foreign: FlowTable, *, whole: bool = False
     ) -> None:
-        """Turn observed into desired flows in one bundle, and read back. whole: both are the bridge's."""
-        taken = desired.keys() & foreign.keys()
-        for key in taken:
+        """Replace the flows `there` with the flows `desired` in one bundle, and verify the result.
+
+        `whole` is true if both tables cover the entire bridge instead of only the changed parts.
+        """
+        conflicts = desired.keys() & foreign.keys()
+        for key in conflicts:
             self._flow_failed(
                 bridge,
                 key,
@@ -219,48 +251,49 @@ class FlowPass:
             )
         delta = diff(desired, there)
         add = delta.add
-        if delta.change or taken:
+        if delta.change or conflicts:
             add = {key: wanted for key, (_, wanted) in delta.change.items()}
-            add |= {key: wanted for key, wanted in delta.add.items() if key not in taken}
+            add |= {key: wanted for key, wanted in delta.add.items() if key not in conflicts}
         if not add and not delta.remove:
             return
         if whole:
             self.pass_changes.flows.append((bridge, delta))
         self.pass_changes.sent(bridge, len(add) + len(delta.remove))
         progress = self._begin(f"flows of {bridge}", len(add) + len(delta.remove))
-        # Hit counts are kept for rules that no port of the bridge has any more.
-        left = {cookie(value) for key, value in delta.remove.items() if table_id(key) in RULE_TABLES}
-        counted = {one for one in left if rule_number(one)}
+        # Save the hit counts of ACL rules that no port of the bridge uses any more.
+        removed = {cookie(value) for key, value in delta.remove.items() if table_id(key) in RULE_TABLES}
+        counted = {flow_cookie for flow_cookie in removed if rule_number(flow_cookie)}
         if counted:
             counted -= {cookie(value) for value in add.values()}
-        former = (there for there, _ in delta.change.values())
+        old_values = (old_value for old_value, _ in delta.change.values())
         try:
             refused = self._openflow.apply(
                 bridge, add, list(delta.remove), progress, counted, blank=whole and not there
             )
-            values = chain(add.values(), delta.remove.values(), former)
-            found = self.replica.read_back(bridge, chain(add, delta.remove), values)
-        except RetryableError:  # it may have made them all the same, or make them yet
+            values = chain(add.values(), delta.remove.values(), old_values)
+            installed = self.replica.read_back(bridge, chain(add, delta.remove), values)
+        # Discard the cached flows, because the switch may apply the changes despite the error.
+        except RetryableError:
             self.replica.forget(bridge)
             raise
         for failure in refused:
             self._flow_failed(bridge, failure.key, desired, failure.message)
         changed = chain(add, delta.remove)
-        wrong = found != desired and any(found.get(key) != desired.get(key) for key in changed)
-        if wrong and not refused and not taken:
+        wrong = installed != desired and any(installed.get(key) != desired.get(key) for key in changed)
+        if wrong and not refused and not conflicts:
             self._bridge_failed(
                 bridge, "the flows on the bridge differ from the flows that the daemon has just installed"
             )
 
     def _meter(self, bridge: str) -> None:
-        """Add and change meters, before flows refer to them."""
+        """Add and update the meters of a bridge. A meter must exist before a flow refers to it."""
         observed = self.replica.meters(bridge)
         delta = diff(supported_meters(self._desired.meters.get(bridge, {}), observed.most), observed.owned)
-        put = delta.add | {one: wanted for one, (_, wanted) in delta.change.items()}
+        updates = delta.add | {meter_id: wanted for meter_id, (_, wanted) in delta.change.items()}
         if delta:
             self.pass_changes.meters.append((bridge, delta))
-        if put:
-            self._apply_meters(bridge, put, delta.change, ())
+        if updates:
+            self._apply_meters(bridge, updates, delta.change, ())
         if any(map(limits_packet_ins, delta.add)):
             self._bind_packet_in_meters(bridge)
 
@@ -277,7 +310,7 @@ class FlowPass:
                 self._flow_failed(bridge, failure.key, flows, failure.message)
 
     def _unmeter(self, bridge: str) -> None:
-        """Remove meters, once no flow refers to them."""
+        """Delete the unwanted meters of a bridge, after the flows have stopped referring to them."""
         desired, observed = self._desired.meters.get(bridge, {}), self.replica.meters(bridge).owned
         unused = observed.keys() - desired.keys()
         if unused:
@@ -287,14 +320,17 @@ class FlowPass:
         self, bridge: str, put: MeterTable, there: Collection[int], remove: Collection[int]
     ) -> None:
         progress = self._begin(f"meters of {bridge}", len(put) + len(remove))
-        self.replica.forget_meters(bridge)  # before: without an answer, it may have made them all the same
+        # Discard the cached meters first, because the switch may apply the changes without replying.
+        self.replica.forget_meters(bridge)
         refused = self._openflow.apply_meters(bridge, put, there, sorted(remove))
         progress(len(put) + len(remove))
-        for one, reason in refused.items():
-            owner = self._desired.meter_owners.get((bridge, one))
-            self._bridge_failed(bridge, f"the switch refused meter {one}: {reason}", owner)
-        back = self.replica.meters(bridge).owned
-        wrong = [one for one, wanted in put.items() if one not in refused and back.get(one) != wanted]
+        for meter, reason in refused.items():
+            owner = self._desired.meter_owners.get((bridge, meter))
+            self._bridge_failed(bridge, f"the switch refused meter {meter}: {reason}", owner)
+        installed = self.replica.meters(bridge).owned
+        wrong = [
+            meter for meter, wanted in put.items() if meter not in refused and installed.get(meter) != wanted
+        ]
         if wrong:
             self._bridge_failed(
                 bridge,
@@ -305,9 +341,10 @@ class FlowPass:
             )
 
     def _open_new(self, bridge: str, given: Collection[ZoneUse]) -> bool:
-        """Whether its flows may lead into these zones now: where no interface had them before, flush them.
+        """Flush previously unused conntrack zones, and return whether `bridge` may use the zones now.
 
-        False until the flows of every bridge were read once, for these may lead into the zones, too.
+        Returns False if a zone belonged to another interface. Also returns False until the flows of every
+        bridge have been read once, because an unread bridge may still use the zones.
         """
         with self._flushing:
             uses = self._zones.not_flushed(given)
@@ -317,14 +354,14 @@ class FlowPass:
                 return False
             try:
                 self._flush(uses, [bridge])
-            except RetryableError:  # `open_zones` retries it, and reports the error
+            except RetryableError:  # The method `open_zones` later retries the flush and reports the error.
                 return False
         return True
 
     def _flush(self, uses: Collection[ZoneUse], bridges: Collection[str]) -> None:
-        """Flush the zones on every datapath, and record their interfaces. Raises Unreachable, ApplyError.
+        """Flush conntrack zones on every datapath, and record the new interface of each zone.
 
-        bridges: those that are to lead into them.
+        `bridges` names the bridges that will use the zones. Raises Unreachable or ApplyError.
         """
         specs = self._desired.ovs.bridges
         datapaths = {name: specs[name].datapath_type for name in self._answering()}
@@ -338,25 +375,28 @@ class FlowPass:
         self._zones.flushed(uses)
 
     def open_zones(self, ovs: Ovs) -> None:
-        """Flush the conntrack zones that got another interface, and open them to it.
+        """Flush the reassigned conntrack zones, and install the flows of their new interfaces.
 
-        Comes after removals, so that bridges which go have taken the old interface's flows with them.
+        Call this method after obsolete bridges have been deleted, so that their flows no longer use the
+        zones.
         """
         if self._handover.waiting:
             self._keep_held_zones_closed()
         waiting = sorted(self._handover.waiting)
         if not waiting:
             return
-        uses = self._zones.not_flushed(self._handover.uses())  # another bridge may lead into one by now
+        # Skip the zones that have meanwhile been flushed for another bridge, which may already use them.
+        uses = self._zones.not_flushed(self._handover.uses())
         try:
             for bridge in sorted(self._left(ovs) - self._zones.seen):
                 self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
-            hindrance = self._old_users(ovs) if self._zones.had_another(uses) else ""
-            if hindrance:
-                raise Unreachable(f"cannot reuse a conntrack zone yet: {hindrance}")
+            blocker = self._old_users(ovs) if self._zones.had_another(uses) else ""
+            if blocker:
+                raise Unreachable(f"cannot reuse a conntrack zone yet: {blocker}")
             self._flush(uses, waiting)
         except RetryableError as error:
-            for bridge in (one for one in waiting if one not in self._unanswered):  # it said why
+            # A bridge that did not reply already has its own error message.
+            for bridge in (name for name in waiting if name not in self._unanswered):
                 self._bridge_failed(bridge, str(error))
             return
         for bridge in waiting:
@@ -366,14 +406,18 @@ class FlowPass:
         return [bridge for bridge in self._there if bridge not in self._unanswered]
 
     def _old_users(self, ovs: Ovs) -> str:
-        """Bridges that may still have flows of a zone's former interface, '' where none."""
-        left = self._left(ovs) | self._unanswered
+        """Describe the bridges that may still send a previous interface's traffic to a conntrack zone.
+
+        Returns an empty string if there are no such bridges.
+        """
+        bridges = self._left(ovs) | self._unanswered
         return ", ".join(
-            f"bridge '{name}' may still have flows that use the old conntrack zone" for name in sorted(left)
+            f"bridge '{name}' may still have flows that use the old conntrack zone"
+            for name in sorted(bridges)
         )
 
     def _left(self, ovs: Ovs) -> set[str]:
-        """Bridges that are not declared any more, and could not be removed."""
+        """Return the bridges that are no longer declared but could not be deleted."""
         return ovs.read().owned.bridges.keys() - self._desired.ovs.bridges.keys()
 
     def _flow_failed(self, bridge: str, key: FlowKey, desired: FlowTable, reason: str) -> None:
@@ -381,6 +425,6 @@ class FlowPass:
         self._bridge_failed(bridge, reason, owner)
 
     def _bridge_failed(self, bridge: str, reason: str, owner: Owner | None = None) -> None:
-        """owner: the entity that failed; None: the bridge itself."""
+        """Record a failure for the entity `owner`, or for the bridge itself if `owner` is None."""
         self._former.pop(bridge, None)
         self.failures[owner or self._desired.ovs.bridges[bridge].owner] = f"bridge '{bridge}': {reason}"

@@ -1,4 +1,4 @@
-"""Cache of the bridges' flow and meter tables, read again only where something changed."""
+"""Cache the flows and meters of each bridge, and read them again only after a change."""
 
 from __future__ import annotations
 
@@ -13,14 +13,23 @@ from vswitchctl.errors import RetryableError
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable, cookie
 
 FEW_COOKIES = 64
-"""Maximum number of cookies read back one by one; a whole bridge costs about as much as a hundred of them."""
+"""If a change affects more than this many flow cookies, the whole bridge is read back.
+
+Reading a whole bridge costs about as much as reading 100 cookies separately.
+"""
 
 READERS = 4
-"""Bridges read at once when the daemon starts: ovs-vswitchd answers one after the other anyhow."""
+"""At startup, the daemon reads the flows of this many bridges in parallel.
+
+More threads would not help, because ovs-vswitchd handles the requests sequentially.
+"""
 
 
 class FlowReplica:
-    """For one thread at a time, except `changed` and `dirty`, which any thread may call."""
+    """A cache of the flows and meters of a host's bridges.
+
+    Only the methods `changed` and `dirty` are thread-safe.
+    """
 
     def __init__(self, openflow: OpenFlowDriver) -> None:
         self._openflow = openflow
@@ -33,17 +42,20 @@ class FlowReplica:
         self._looked_ahead = False
 
     def changed(self, bridge: str) -> None:
-        """Mark a bridge's flows to be read again. No I/O."""
+        """Mark the cached flows of a bridge as outdated, so that the next access reads them again."""
         with self._lock:
             self._dirty.add(bridge)
 
     def dirty(self) -> int:
-        """Number of bridges to be read again."""
+        """Return the number of bridges whose cached flows are outdated."""
         with self._lock:
             return len(self._dirty)
 
     def read_ahead(self, bridges: Sequence[str]) -> None:
-        """Prefetch these bridges' flows while the desired ones are compiled; only at the daemon's start."""
+        """Prefetch the flows of `bridges` in the background while the topologies are compiled.
+
+        Only the first call, at daemon startup, has an effect.
+        """
         if self._looked_ahead:
             return
         self._looked_ahead = True
@@ -53,11 +65,12 @@ class FlowReplica:
         reader.shutdown(wait=False)
 
     def flows(self, bridge: str) -> ObservedFlows:
-        """A bridge's flows as last read; read now where they may have changed. Raises Unreachable."""
-        ahead = self._ahead.pop(bridge, None)
-        if ahead is not None:
-            with suppress(RetryableError):  # read again below, which reports the error
-                self._flows[bridge] = ahead.result()
+        """Return the flows of a bridge, reading them if the cache is outdated. Raises Unreachable."""
+        prefetch = self._ahead.pop(bridge, None)
+        if prefetch is not None:
+            # If the prefetch failed, the code below reads the flows again and raises any error.
+            with suppress(RetryableError):
+                self._flows[bridge] = prefetch.result()
         with self._lock:
             dirty = bridge in self._dirty
         if dirty or bridge not in self._flows:
@@ -68,52 +81,64 @@ class FlowReplica:
         return self._flows[bridge]
 
     def _read_now(self, bridge: str) -> ObservedFlows:
-        """Read a bridge's flows. Changes since the session began are seen, or make the bridge dirty."""
+        """Read the flows of a bridge from the switch.
+
+        The OpenFlow session is established first, so every change either appears in the result or marks the
+        cache as outdated.
+        """
         self._openflow.reach(bridge)
         with self._lock:
             self._dirty.discard(bridge)
         return self._openflow.read(bridge)
 
     def read_back(self, bridge: str, keys: Iterable[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
-        """Our flows of the bridge after a change to these keys. Raises Unreachable.
+        """Read back the flows that were just changed, and update the cache. Raises Unreachable.
 
-        values: every value that a flow of these keys had or was to have. A few cookies are read by themselves
-        and the rest of the cache stays; with more, the whole bridge is read again.
+        `keys` identifies the changed flows, and `values` holds their old and new values. If the values have
+        only a few distinct cookies, only the flows with those cookies are read and returned. Otherwise, the
+        whole bridge is read, and all flows that vswitchctl owns are returned.
         """
         observed = self._flows.get(bridge)
         cookies = None if observed is None else _few(map(cookie, values))
         if observed is None or cookies is None:
             self.forget(bridge)
             return self.flows(bridge).owned
-        found = self._openflow.read_of(bridge, cookies).owned
+        installed = self._openflow.read_of(bridge, cookies).owned
         for key in keys:
             observed.owned.pop(key, None)
-        observed.owned.update(found)
-        return found
+        observed.owned.update(installed)
+        return installed
 
     def settle(self, bridge: str, desired: PartedTable) -> None:
-        """Record that the flows as read are the desired ones: next time only what differs is compared."""
+        """Record that a bridge's flows equal `desired`, so the next pass compares only changed parts."""
         self._settled[bridge] = desired
 
     def settle_whole(self, bridge: str, desired: PartedTable) -> None:
-        """As `settle`, and keep one copy of the flows' bytes: the desired ones replace those read."""
+        """Record that a bridge's flows equal `desired`, and free the duplicate copy of the flows.
+
+        To save memory, the cache then shares its byte strings with `desired`.
+        """
         observed, whole = self._flows[bridge], desired.whole
-        is_shared = next(iter(observed.owned), None) is next(iter(whole), None)  # the keys that were sent
+        # The cache may already use the same key objects as the desired flows that were sent to the switch.
+        is_shared = next(iter(observed.owned), None) is next(iter(whole), None)
         if not is_shared:
             self._flows[bridge] = replace(observed, owned=dict(whole))
         desired.free_whole()
         self.settle(bridge, desired)
 
     def unsettle(self, bridge: str) -> None:
-        """Record that the flows may differ from any desired ones: next time all of them are compared."""
+        """Record that a bridge may be out of sync, so that the next pass compares all its flows."""
         self._settled.pop(bridge, None)
 
     def settled(self, bridge: str) -> PartedTable | None:
-        """The desired flows that the flows as read were found equal to; None where that is not known."""
+        """Return the desired flow table that a bridge is known to match, or None."""
         return self._settled.get(bridge)
 
     def meters(self, bridge: str) -> ObservedMeters:
-        """A bridge's meters as last read; read again where its flows are. Raises Unreachable, ApplyError."""
+        """Return the meters of a bridge from the cache. Raises Unreachable or ApplyError.
+
+        The meters are read again if the bridge has been marked as changed.
+        """
         self.flows(bridge)
         if bridge not in self._meters:
             self._meters[bridge] = self._openflow.read_meters(bridge)
@@ -123,7 +148,7 @@ class FlowReplica:
         self._meters.pop(bridge, None)
 
     def forget(self, bridge: str) -> None:
-        """Invalidate a bridge's flows: the next call reads them."""
+        """Discard the cached flows of a bridge, so that the next access reads them from the switch."""
         self._flows.pop(bridge, None)
         self._settled.pop(bridge, None)
 
@@ -132,18 +157,18 @@ class FlowReplica:
         self._settled.clear()
 
     def keep(self, bridges: Collection[str]) -> None:
-        """Drop what is cached of all other bridges."""
-        for gone in (self._flows.keys() | self._meters.keys()) - set(bridges):
-            self.forget(gone)
-            self.forget_meters(gone)
+        """Discard the cached flows and meters of every bridge that is not in `bridges`."""
+        for obsolete in (self._flows.keys() | self._meters.keys()) - set(bridges):
+            self.forget(obsolete)
+            self.forget_meters(obsolete)
         self._ahead = {bridge: read for bridge, read in self._ahead.items() if bridge in bridges}
 
 
 def _few(cookies: Iterable[int]) -> set[int] | None:
-    """These cookies, None where there are more than FEW_COOKIES."""
-    found = set[int]()
-    for one in cookies:
-        found.add(one)
-        if len(found) > FEW_COOKIES:
+    """Return the set of distinct cookies, or None if there are more than FEW_COOKIES."""
+    distinct = set[int]()
+    for flow_cookie in cookies:
+        distinct.add(flow_cookie)
+        if len(distinct) > FEW_COOKIES:
             return None
-    return found
+    return distinct

@@ -33,19 +33,25 @@ class LoopHandle(Protocol):
         """Return the current state of the loop. This method does no I/O and does not wait for a pass."""
 
     def submit(self, fact: Fact[Value], value: Value) -> None:
-        """Set the value of a fact, and request a pass if the value has changed."""
+        """Pass a background worker's observation to the loop, and request a pass if `value` is new."""
 
     def mark(self, bridge: str | None = None) -> None:
         """Request a pass. If a bridge is given, the pass reads the flows of that bridge again."""
 
     def watch(self, watcher: Watcher) -> None:
-        """Call the watcher at every step and after every pass from now on."""
+        """Register a watcher that the loop calls at every step and after every reconcile pass."""
 
     def wait(self, seen: Snapshot, timeout: float) -> Snapshot:
-        """Wait at most `timeout` seconds until the last pass or the step differs from `seen`."""
+        """Wait until the loop has progressed beyond the snapshot `seen`, and return a new snapshot.
+
+        The wait ends after at most `timeout` seconds.
+        """
 
     def begun(self) -> int:
-        """Return the number of the latest pass that has begun. The next pass sees all later writes."""
+        """Return the number of the most recently started reconcile pass.
+
+        Any pass with a higher number sees all writes that were completed before this call.
+        """
 
     @property
     def stopping(self) -> bool:
@@ -53,13 +59,13 @@ class LoopHandle(Protocol):
 
     @property
     def remote(self) -> RemoteLoops | None:
-        """Return the loops of the remote switches. The loop of a remote switch returns None."""
+        """Return the loops of the remote switches, or None if this loop itself manages a remote switch."""
 
     def at(self, bridge: str) -> LoopHandle:
         """Return the loop that manages a bridge: this loop, or the loop of a remote switch."""
 
     def hangs(self) -> dict[str, Activity]:
-        """Return the hangs of this host's loop and of the loops of its remote switches."""
+        """Return the stuck step of each hanging reconcile loop, keyed by host or remote switch."""
 
     def paused(self) -> AbstractContextManager[None]:
         """Wait for the running pass, and delay further passes until the block ends.
@@ -77,7 +83,7 @@ class LoopHandle(Protocol):
         """Return the topologies that the next pass will read. Raises Unreachable."""
 
     def read_protections(self) -> tuple[DeviceProtection, ...]:
-        """Read the filters that protect the host's IP stack from the kernel. Raises ApplyError."""
+        """Query the kernel for the filters that protect the host's IP stack. Raises ApplyError."""
 
     def ofports(self) -> Mapping[PortKey, int]:
         """Return the OpenFlow numbers of our ports. Raises Unreachable.
@@ -95,17 +101,23 @@ class LoopHandle(Protocol):
         """Return the meters of a bridge, which are cached like its flows. Raises Unreachable, ApplyError."""
 
     def max_meter_id(self, datapath: str, ovs: ObservedOvs) -> int | None:
-        """Return the highest meter ID of a datapath type, or None if none of our bridges on it replies."""
+        """Return the highest meter ID that a datapath type supports.
+
+        Returns None if no vswitchctl bridge on that datapath replies.
+        """
 
 
 class RemoteLoops(Protocol):
     """The reconcile loops of the switches that run no daemon."""
 
     def at(self, bridge: str) -> LoopHandle | None:
-        """Return the loop of the remote switch that has a bridge, or None."""
+        """Return the loop of the remote switch that contains `bridge`, or None."""
 
     def loops(self) -> Sequence[LoopHandle]:
         """Return the loops of all remote switches."""
 
     def reached(self, place: str, switch: RemoteSwitch) -> AbstractContextManager[LoopHandle]:
-        """Yield the loop of a switch. A switch that no topology names is connected until the block ends."""
+        """Yield the reconcile loop of a remote switch.
+
+        If no topology uses the switch yet, a temporary connection stays open for the `with` block.
+        """

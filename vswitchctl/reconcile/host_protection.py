@@ -23,7 +23,7 @@ LOG = logging.getLogger(__name__)
 NO_DOMAINS = ObservedDomains()
 
 MAX_NAMED_DEVICES = 5
-"""The maximum number of devices that one line of the log names."""
+"""One log message lists at most this many devices."""
 
 
 def foreign_devices(
@@ -32,9 +32,9 @@ def foreign_devices(
     uplinks: Mapping[str, Owner],
     has_all_uplinks: bool,
 ) -> ForeignDevices:
-    """Return the devices without our ownership mark that may need a filter.
+    """Return the devices that vswitchctl does not own but that may need a protective filter.
 
-    A network of a deleted topology stays in libvirt while domains use it, so its bridge is included.
+    The libvirt network of a deleted topology remains while VMs use it, so that network's bridge is included.
     """
     bridges = {
         network.bridge: Owner("", f"networks/{network.name}")
@@ -47,10 +47,11 @@ def foreign_devices(
 
 
 def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Owner]:
-    """Return the uplink devices on which the untagged frames of other hosts' endpoints reach the IP stack.
+    """Return the uplinks on which untagged frames from remote endpoints reach the host's IP stack.
 
-    This only happens on the userspace datapath. An uplink with `shared_with_host` is left out, because that
-    key puts the host into the network. Linux discards tagged frames unless it has a VLAN device for the tag.
+    This only happens on the userspace datapath. An uplink with `shared_with_host` is omitted, because that
+    setting deliberately connects the host to the network. Tagged frames need no filter, because Linux
+    discards them unless it has a VLAN device for the tag.
     """
     devices: dict[str, Owner] = {}
     for key, (topology, *ends) in desired.lan_uplinks.items():
@@ -64,7 +65,10 @@ def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Own
 
 
 class HostProtection:
-    """Repairs the filters during each reconcile pass. Only `report` may be called without the loop's lock."""
+    """Repairs the filters that protect the host's IP stack during each reconcile pass.
+
+    Only the method `report` may be called without the loop's lock.
+    """
 
     def __init__(self, host: str, netlink: Netlink, domains: LibvirtDriver | None) -> None:
         self._host = host
@@ -78,14 +82,14 @@ class HostProtection:
         self._failed: frozenset[DeviceProtection] = frozenset()
 
     def follow(self, intent: Intent, desired: DesiredState) -> None:
-        """Note which libvirt networks and which uplinks the topologies have on this host."""
+        """Record which libvirt networks and uplinks the topologies use on this host."""
         with_libvirt = (stored for stored in intent.values() if libvirt_names(stored.topology))
         self._networks = self._own_networks(self._host, *with_libvirt)
         self._uplinks = self._same_uplinks(untagged_lan_uplinks(intent, desired))
         self._has_all_uplinks = not desired.faults
 
     def repair(self) -> dict[Owner, Remark]:
-        """Add the missing filters, and return a remark for each entity whose device is still not in order.
+        """Add the missing filters, and return a failure for each entity whose filter is still incorrect.
 
         Raises ApplyError.
         """

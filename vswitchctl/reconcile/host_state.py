@@ -1,4 +1,4 @@
-"""Reads the state of a host, and compiles the desired one from it."""
+"""Read the current state of a host, and compile the host's desired state."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
 
 NOTHING = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
-"""A missing device."""
+"""This placeholder represents a device that does not exist."""
 
 UNKNOWN_OWNER = Owner("", "hosts")
-"""Owner of an address from before a restart, of a topology that is gone."""
+"""This placeholder owns a leftover underlay address whose topology is unknown after a restart."""
 
 
 def has_bridges(ovs: ObservedOvs) -> bool:
@@ -62,35 +62,36 @@ def with_underlays(
     routes: Mapping[str, frozenset[RouteSpec]],
     last: Mapping[str, UnderlaySpec],
 ) -> ObservedNetlink:
-    """Add the underlays. routes: bridge -> those that lead out of it. last: what was declared last.
+    """Return the observed kernel state with the observed underlays added.
 
-    Addresses that only the kernel has bear no ownership mark, so `last` gives their owner.
+    `routes` maps each bridge to its tunnel routes. `last` holds the previously desired underlays. An address
+    on a device without an underlay bridge has no ownership mark, so its owner is taken from `last`.
     """
     devices = {key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)}
     underlays = {}
     for bridge, spec in ovs.owned.bridges.items():
         if carries_tunnels(spec.owner):
             device = devices.get(bridge, "")
-            own, found = netlink.addressed.get(bridge, NOTHING), netlink.addressed.get(device, NOTHING)
-            on_device = (own.addresses & found.addresses) | found.given
-            ways = routes.get(bridge, frozenset())
-            kernels = _kernel_routes(netlink, found)
+            internal, nic = netlink.addressed.get(bridge, NOTHING), netlink.addressed.get(device, NOTHING)
+            on_device = (internal.addresses & nic.addresses) | nic.given
+            tunnel_routes = routes.get(bridge, frozenset())
+            kernel_routes = _kernel_routes(netlink, nic)
             underlays[bridge] = UnderlaySpec(
-                spec.owner, device, own.addresses, on_device, ways, found.up, kernels
+                spec.owner, device, internal.addresses, on_device, tunnel_routes, nic.up, kernel_routes
             )
-    for device, found in netlink.addressed.items():
+    for device, nic in netlink.addressed.items():
         bridge = underlay_bridge(device)
-        if found.given and bridge not in underlays and device not in underlays:
+        if nic.given and bridge not in underlays and device not in underlays:
             owner = last[bridge].owner if bridge in last else UNKNOWN_OWNER
-            kernels = _kernel_routes(netlink, found)
+            kernel_routes = _kernel_routes(netlink, nic)
             underlays[bridge] = UnderlaySpec(
-                owner, device, frozenset(), found.given, up=found.up, kernel_routes=kernels
+                owner, device, frozenset(), nic.given, up=nic.up, kernel_routes=kernel_routes
             )
     return replace(netlink, owned=replace(netlink.owned, underlays=underlays)) if underlays else netlink
 
 
 def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str]:
-    """Return the host's own devices that our ports use, except the devices of the underlay."""
+    """Return the host's devices that are attached to vswitchctl's ports, except underlay devices."""
     candidates = netlink.addressed.keys() | (netlink.taps.keys() - netlink.owned.taps.keys())
     return frozenset(
         name
@@ -102,7 +103,7 @@ def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str
 
 
 def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteSpec]:
-    """Our routes with a next hop in a subnet that the device has from us."""
+    """Return vswitchctl's routes whose next hop is in a subnet that vswitchctl added to `device`."""
     subnets = [ip_interface(address).network for address in device.given]
     return frozenset(
         route for route in netlink.routes if any(ip_address(route.via) in subnet for subnet in subnets)
@@ -110,18 +111,24 @@ def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteS
 
 
 USE_CHECK_INTERVAL: Final = scaled(5.0)
-"""Seconds until a device in use is looked at again: most changes of its use have no event."""
+"""While the host itself uses an uplink device, the daemon checks the device at this interval.
+
+Polling is necessary because most changes in the use of a device produce no event.
+"""
 
 
 MOVED_TAP_TIMEOUT: Final = scaled(1.0)
 """A pass waits this many seconds for libvirt to describe a VM whose TAP was moved to another bridge."""
 
 PLAN_CACHE_TIMEOUT: Final = 60.0
-"""Seconds that a planned topology stays compiled: a user reads the plan before the apply."""
+"""A compiled topology stays cached for this many seconds, while the user reviews its plan."""
 
 
 class HostUses:
-    """The uses that the last compile took account of; the same object while they are equal."""
+    """Tracks how the host itself uses the devices that are declared as uplinks.
+
+    `known` holds the data for the last compilation, and stays the same object until the data changes.
+    """
 
     def __init__(self, read: Callable[[Collection[str]], Mapping[str, DeviceUse]]) -> None:
         self._read = read
@@ -129,15 +136,18 @@ class HostUses:
         self.known = self._same({})
 
     def changed(self, uplinks: Collection[str], ovs: ObservedOvs) -> bool:
-        """Read them anew. uplinks: devices on bridges of the kernel's datapath. Raises ApplyError."""
+        """Read how the host uses the uplink devices, and return whether the result has changed.
+
+        `uplinks` names the uplink devices of bridges on the kernel datapath. Raises ApplyError.
+        """
         before, devices = self.known, coming(uplinks, ovs)
-        found = self._read(devices) if devices else {}
-        self.known = self._same({name: use for name, use in found.items() if use != DeviceUse()})
+        uses = self._read(devices) if devices else {}
+        self.known = self._same({name: use for name, use in uses.items() if use != DeviceUse()})
         return self.known is not before
 
     @property
     def next_due(self) -> float | None:
-        """When to look again, by time.monotonic(); None where nothing waits."""
+        """Return the monotonic time of the next check, or None if the host uses no uplink device."""
         return time.monotonic() + USE_CHECK_INTERVAL if self.known else None
 
 
@@ -154,13 +164,20 @@ class StatusInputs(NamedTuple):
 
 
 EntityStatus = tuple[Mapping[Owner, str], Mapping[Owner, Remark]]
-"""The entities for which an apply must wait, with the reasons, and the remarks for which it does not wait."""
+"""A feature reports the status of its entities as two mappings.
+
+The first mapping gives the reason for each pending entity, for which an apply waits. The second mapping holds
+remarks that do not delay an apply.
+"""
 
 StatusReporter = Callable[[StatusInputs], EntityStatus]
 
 
 class HostState:
-    """Compiles and compares anew only what differs from the last time. Hold the loop's lock."""
+    """Reads a host's state and compiles its desired state, reusing the results for unchanged inputs.
+
+    The caller must hold the lock of the reconcile loop.
+    """
 
     def __init__(
         self,
@@ -177,9 +194,10 @@ class HostState:
         missing_modules: frozenset[str] = frozenset(),
         status_reporters: Sequence[StatusReporter] = (),
     ) -> None:
-        """host: its name, which decides what of a topology is done here; '' where there is but one.
+        """Set up the drivers and caches for one host.
 
-        tunnel_routes: None where there are no other hosts. services: None where networks have no DHCP.
+        `host` is the host's name, which selects the local part of each topology. In a single-host setup,
+        `host` may be empty and `tunnel_routes` may be None. `services` is None if DHCP is not provided.
         """
         self.host = host
         self.netlink = netlink
@@ -190,9 +208,9 @@ class HostState:
         self.uplink_devices = uplink_devices
         self.protection = HostProtection(host, netlink, domains)
         self.submitted: SubmittedFacts = {}
-        """The facts from background workers. Other threads replace this mapping without the lock."""
+        """Background workers submit these facts. Their threads replace the mapping without the lock."""
         self.underlays: Mapping[str, UnderlaySpec] = {}
-        """As declared in the last finished pass."""
+        """These underlays were desired in the last finished reconcile pass."""
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
         self.lock = WatchedLock(hang_timeout)
         self._compiler = ContainedCompiler(compiler, self._compiling)
@@ -201,7 +219,8 @@ class HostState:
         self._facts, self._vms = Latest(Facts), Latest(vm_facts)
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
         self._same_moved = Steady[frozenset[str]]()
-        self._unread = dict[str, Any]()  # facts that `compile` adds
+        # This empty mapping is a placeholder for the facts that `compile_ahead` fills in later.
+        self._unread = dict[str, Any]()
         self._same_devices = Steady[Mapping[str, Device]]()
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
         self._with_underlays = Latest(with_underlays)
@@ -220,7 +239,7 @@ class HostState:
         self.lock.progress(f"compiling topology '{topology}'" if topology else "compiling the underlay")
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
-        """The kernel's devices, and underlays as the kernel and Open vSwitch have them. Raises ApplyError."""
+        """Read the kernel's devices, and add the observed underlay configuration. Raises ApplyError."""
         observed = self.netlink.read()
         if self.tunnel_routes is None or not has_underlays(observed, ovs):
             return observed
@@ -232,22 +251,25 @@ class HostState:
         bridges, devices = self._same_bridges(netlink.foreign_bridges), self._same_devices(netlink.addressed)
         datapath, vms = self.system_datapath(ovs), self._same_vms(vms)
         moved = self._same_moved(frozenset(netlink.owned.host_ports))
-        own = bridges, self.host, devices, TRANSFERRED_ZONES.value_in(self.submitted)
+        host_facts = bridges, self.host, devices, TRANSFERRED_ZONES.value_in(self.submitted)
         return self._facts(
-            ovs.ofports, datapath, vms, *own, self._unread, self._unread, moved, self._missing_modules
+            ovs.ofports, datapath, vms, *host_facts, self._unread, self._unread, moved, self._missing_modules
         )
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:
         self._read_moved_vms(libvirt, netlink, ovs)
         domains = libvirt.read()
-        odd = unexplained(domains, netlink)
-        if odd != self._odd:
-            self._odd = odd
-            libvirt.look_again(odd[1])
+        mismatches = unexplained(domains, netlink)
+        if mismatches != self._odd:
+            self._odd = mismatches
+            libvirt.look_again(mismatches[1])
         return self._vms(domains, netlink, ovs)
 
     def _read_moved_vms(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
-        """Read a VM again before its TAP is moved back, because the VM may now name another network."""
+        """Reload from libvirt each VM whose TAP device was moved to another bridge.
+
+        The VM may have been assigned to another network, in which case the TAP device must not be moved back.
+        """
         before, self._moved_taps = self._moved_taps, moved_taps(libvirt.read(), netlink, ovs)
         devices = {device for device, _ in self._moved_taps - before}
         if devices:
@@ -256,11 +278,11 @@ class HostState:
             libvirt.refresh(uuids, MOVED_TAP_TIMEOUT)
 
     def system_datapath(self, ovs: ObservedOvs) -> bool:
-        """Whether bridges declared 'auto' are on the kernel datapath."""
+        """Check whether bridges with the datapath 'auto' use the kernel datapath."""
         return "system" in ovs.datapath_types and self._system_datapath()
 
     def expect(self, topology: str) -> None:
-        """Keep what was compiled of a topology that is planned, for it may be stored soon."""
+        """Keep a planned topology in the compiler's cache, because the user may apply it soon."""
         self._expected = topology, time.monotonic() + PLAN_CACHE_TIMEOUT
 
     def compile(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
@@ -270,9 +292,10 @@ class HostState:
         return desired
 
     def compile_ahead(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
-        """As `compile`, while Open vSwitch makes the ports that `compile` decided on.
+        """Compile the desired state without checking again whether the host uses the uplink devices.
 
-        What the host uses uplinks for is not read again: as new ports, they have Open vSwitch for a master.
+        Use this method while Open vSwitch is creating ports. A new uplink then already has Open vSwitch as
+        its master, and would wrongly appear to be in use.
         """
         heard = ovs.heard
         if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
@@ -295,14 +318,15 @@ class HostState:
         return desired
 
     def set_uplinks_up(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
-        """Set the devices of new uplinks and bond members up. This does not need the intent database."""
+        """Bring up the devices of new uplinks and bond members, even without the intent database."""
         if self.uplink_devices is not None:
             self.uplink_devices.take(_uplink_devices(netlink, ovs))
 
     def release_uplinks(self) -> None:
-        """Give the host back the uplinks that it shared until a boot. Raises Unreachable.
+        """Remove shared uplinks from their bridges after a reboot, so the host can use them directly.
 
-        It may reach the intent database by them, and no flow passes its packets before that was read.
+        The host may need these uplinks to reach the intent database, and the bridges forward no host traffic
+        until the database has been read. Raises Unreachable.
         """
         netlink, ovs = self.netlink.read(), self.ovs.read()
         self.set_uplinks_up(netlink, ovs)

@@ -1,7 +1,8 @@
-"""The reconcile loop: level-triggered, one pass at a time, the only place that makes changes.
+"""Run the reconcile loop, which applies all changes to the host, one pass at a time.
 
-Events do no I/O: they call `mark`, and the next pass reads whatever is cheap to read, compiles, diffs and
-applies. What a pass could not do is in the status of its entity, and is retried.
+The loop is level-triggered. An event handler does no I/O, and only calls `mark` to request a pass. Each pass
+reads the state that is cheap to read, compiles the topologies and applies the differences. A failed change
+appears in the status of its entity and is retried.
 """
 
 from __future__ import annotations
@@ -37,20 +38,27 @@ from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
 
 SETTLE: Final = scaled(5.0)
-"""Seconds that a tunnel has to come up. Before that, BFD sends a packet a second (RFC 5880 section 6.8.3),
-and each end has to see the other's state advance twice."""
+"""A new tunnel has this many seconds to come up before it counts as failed.
+
+Until the session is up, BFD sends one packet per second (RFC 5880 section 6.8.3), and each endpoint must see
+two state changes of its peer.
+"""
 
 
 class DeadTunnels:
-    """Tells failed tunnels from those being set up. `now` is a monotonic time in seconds."""
+    """Distinguishes failed tunnels from new tunnels that are still coming up."""
 
     def __init__(self) -> None:
         self._since: dict[PortKey, float] = {}
         self.next_due: float | None = None
-        """When the next tunnel counts as failed unless it works by then."""
+        """At this monotonic time, the next new tunnel counts as failed unless it has come up."""
 
     def __call__(self, down: Mapping[PortKey, bool], now: float) -> frozenset[PortKey]:
-        """Failed tunnels: dead until they work, also for a new vswitchd. down: see `ObservedOvs`."""
+        """Return the tunnels that count as failed at the monotonic time `now`.
+
+        `down` maps each tunnel that is down to whether it has worked before. A failed tunnel stays failed
+        until it comes up, even if ovs-vswitchd restarts.
+        """
         self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
         self.next_due = min(
             (since + SETTLE for since in self._since.values() if since + SETTLE > now), default=None
@@ -61,25 +69,28 @@ class DeadTunnels:
 LOG = logging.getLogger(__name__)
 
 REREAD = 2.0
-"""Seconds until the next try while an outside system does not answer."""
+"""The loop retries after this many seconds if a database or Open vSwitch does not reply."""
 
 
 def _rules(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
-    """The rules of a topology by their cookies, without ACLs that the other one has as the same objects."""
+    """Return the ACL rules of a topology, keyed by flow cookie.
+
+    `other` is another version of the topology. ACLs that both versions share unchanged are omitted.
+    """
     acls = stored.topology.acls
     if other is not None:
-        known, places = other.topology.acls, other.places
+        other_acls, places = other.topology.acls, other.places
         acls = {
             name: rules
             for name, rules in acls.items()
-            if known.get(name) is not rules or places.get(name) != stored.places.get(name)
+            if other_acls.get(name) is not rules or places.get(name) != stored.places.get(name)
         }
     changed = stored.topology.model_copy(update={"acls": acls})
-    return {one.cookie: one.rule for one in rules_of(changed, stored.places)}
+    return {entry.cookie: entry.rule for entry in rules_of(changed, stored.places)}
 
 
 class RemotePasses(RemoteLoops, Protocol):
-    """The calls through which a pass of the host includes its remote switches."""
+    """The interface that a host's reconcile pass uses to manage the loops of remote switches."""
 
     def follow(self, intent: Intent) -> None:
         """Run a loop for each remote switch that this host manages."""
@@ -100,10 +111,11 @@ class Loop:
         query_timeout: float = -1,
         replica: FlowReplica | None = None,
     ) -> None:
-        """remote: switches of machines without a daemon; their results join this host's.
+        """Create the reconcile loop of a host or a remote switch.
 
-        query_timeout: seconds that a query of a bridge waits for a pass under way, -1 for ever.
-        replica: of the flows, where they are being read already.
+        `remote` manages the switches that run no daemon, whose results are merged into this host's results.
+        `query_timeout` is the number of seconds that a query waits for a running pass, or -1 for no limit.
+        `replica` is an existing flow cache, which may already be reading the flows.
         """
         self.store = store
         self.state = state
@@ -125,12 +137,12 @@ class Loop:
         self._step = PassStep()
         self._pass = Pass()
         self._hanging: Pass | None = None
-        """While the loop hangs, this is the last pass, marked as stale."""
+        """While the loop hangs, this attribute holds a copy of the last pass that is marked as stale."""
         self._outcomes: Mapping[str, Outcome] = {}
         self._begun = 0
         self._watchers: tuple[Watcher, ...] = ()
 
-    # -- from other threads ------------------------------------------------------------------------------
+    # Other threads may call the following methods.
 
     def mark(self, bridge: str | None = None) -> None:
         if bridge is not None:
@@ -144,7 +156,7 @@ class Loop:
             self._watchers += (watcher,)
 
     def stop(self) -> None:
-        """End `run` after the pass under way."""
+        """Ask the reconcile loop to stop after the current pass."""
         with self._wake:
             self._stopping = True
             self._wake.notify_all()
@@ -191,11 +203,12 @@ class Loop:
         return {loop.host: hang for loop in loops if (hang := loop.snapshot().hang) is not None}
 
     def ofports(self) -> Mapping[PortKey, int]:
-        here, seen = self.ovs.read().ofports, self.snapshot().last_pass.ovs
-        if self.remote is None or seen is None:
-            return here
-        far = {key: number for key, number in seen.ofports.items() if self.remote.at(key.bridge)}
-        return here | far if far else here  # the same object, so that what is made of it can be shared
+        local, last_ovs = self.ovs.read().ofports, self.snapshot().last_pass.ovs
+        if self.remote is None or last_ovs is None:
+            return local
+        remote = {key: number for key, number in last_ovs.ofports.items() if self.remote.at(key.bridge)}
+        # Without remote ports, return the original object, so that callers can reuse results cached for it.
+        return local | remote if remote else local
 
     def read_intent(self) -> Intent:
         return self.store.read()
@@ -204,7 +217,7 @@ class Loop:
         return self.state.protection.report()
 
     def give_up(self, reason: str) -> None:
-        """Discard all cached state, so that the next pass reads everything anew."""
+        """Discard the cached flows, and mark the last pass as stale with the given reason."""
         self.replica.forget_all()
         self._publish(replace(self._pass, stale=reason, changes=0))
 
@@ -241,32 +254,38 @@ class Loop:
         return None
 
     def finish(self, seconds: float) -> Pass:
-        """Run passes until no remote switch is pending, for at most this long. Only where `run` does not."""
-        end = time.monotonic() + seconds
+        """Run passes until no entity, such as a remote switch, is pending, or `seconds` have elapsed.
+
+        Do not call this method while `run` is active.
+        """
+        deadline = time.monotonic() + seconds
         done = self.reconcile()
-        while any(outcome.pending for outcome in done.outcomes.values()) and time.monotonic() < end:
+        while any(outcome.pending for outcome in done.outcomes.values()) and time.monotonic() < deadline:
             with self._wake:
-                self._wake.wait_for(lambda: self._dirty, end - time.monotonic())
+                self._wake.wait_for(lambda: self._dirty, deadline - time.monotonic())
                 self._dirty = False
             done = self.reconcile()
         return done
 
-    # -- the loop ----------------------------------------------------------------------------------------
+    # The following methods implement the reconcile loop itself.
 
     def run(self) -> None:
-        """Reconcile until `stop`. Runs in a thread of its own."""
+        """Run reconcile passes until `stop` is called. Call this method in a dedicated thread."""
         with watchdog(self.lock, self.host, self._report_hang):
             while self._await_work():
                 self.reconcile()
 
     def _report_hang(self, reason: str) -> None:
-        """Stop reporting topologies as in sync. An empty reason means that the hang has ended."""
+        """Report all topologies as failed because the loop hangs.
+
+        An empty `reason` means that the hang has ended.
+        """
         with self._wake:
             last = self._pass
             self._hanging = replace(last, stale=reason) if reason else None
             self._wake.notify_all()
         if not reason:
-            self.mark()  # The next pass reports the status again.
+            self.mark()  # Request a pass, which replaces the failure reports with the current status.
             return
         for name, outcome in last.outcomes.items():
             if not outcome.gone:
@@ -276,9 +295,10 @@ class Loop:
 
     def _await_work(self) -> bool:
         with self._wake:
-            dues = self._backoff.next_due(), self._dead_tunnels.next_due, self.state.uses.next_due
-            due = min((one for one in dues if one is not None), default=None)
-            if self._pass.stale:  # other retries wait for that, too
+            deadlines = self._backoff.next_due(), self._dead_tunnels.next_due, self.state.uses.next_due
+            due = min((deadline for deadline in deadlines if deadline is not None), default=None)
+            # If the last pass could not read the host's state, all other retries wait for the next attempt.
+            if self._pass.stale:
                 due = time.monotonic() + REREAD
             timeout = None if due is None else max(0.0, due - time.monotonic())
             self._wake.wait_for(lambda: self._dirty or self._stopping, timeout)
@@ -286,7 +306,11 @@ class Loop:
             return not self._stopping
 
     def reconcile(self) -> Pass:
-        """Run one pass. Never raises for what is outside: the result has the reason."""
+        """Run one reconcile pass and return its result.
+
+        If an external system fails, the error is returned in the result's `stale` field instead of being
+        raised.
+        """
         started = time.monotonic()
         self.lock.acquire(outlast_hang=True)
         try:
@@ -296,7 +320,8 @@ class Loop:
             self.state.remember(done.desired)
         except VswitchctlError as error:
             LOG.warning("cannot reconcile now: %s", error)
-            with suppress(RetryableError):  # The filters do not need a database or the switch.
+            # The filters that protect the host can be repaired even without the databases and the switch.
+            with suppress(RetryableError):
                 self.state.protection.repair()
             done, pass_changes = replace(self._pass, stale=str(error), changes=0), PassChanges()
         finally:
@@ -310,16 +335,16 @@ class Loop:
 
     def _pass_once(self) -> tuple[Pass, PassChanges]:
         try:
-            whole = self.store.read()
-        except Unreachable:  # it was never read since the daemon started
-            with suppress(RetryableError):  # the next pass tries it again
+            full_intent = self.store.read()
+        except Unreachable:  # The intent database has been unreachable since the daemon started.
+            with suppress(RetryableError):  # If releasing the uplinks fails, the next pass tries again.
                 self.state.release_uplinks()
             raise
-        intent = {name: one for name, one in whole.items() if one.concerns(self.host)}
+        intent = {name: stored for name, stored in full_intent.items() if stored.concerns(self.host)}
         for name in self._edited(intent):
-            self._backoff.forget(name)  # so that it is retried at once
+            self._backoff.forget(name)  # Retry the failed changes of an edited topology immediately.
         if self.remote is not None:
-            self.remote.follow(whole)
+            self.remote.follow(full_intent)
         flows = FlowPass(self.openflow, self.replica, self.zones, self._begin, self.lock.progress)
         devices = DevicePass(self.state, flows, self._backoff, self._begin, intent)
         devices.add()
@@ -340,7 +365,7 @@ class Loop:
         if self.remote is not None:
             done = self.remote.join(done, flows.pass_changes)
         for name, outcome in done.outcomes.items():
-            if name in whole and not outcome.gone:
+            if name in full_intent and not outcome.gone:
                 reason = next(iter([*outcome.failures.values(), *outcome.pending.values()]), "")
                 status = "in-sync" if outcome.verified else "failed" if outcome.failures else "pending"
                 self.store.report(name, outcome.generation, status, reason)
@@ -352,19 +377,26 @@ class Loop:
         return done, flows.pass_changes
 
     def _edited(self, intent: Intent) -> set[str]:
-        """Topologies that were added, removed or written since the last pass."""
-        before, now = ({name: one.generation for name, one in some.items()} for some in (self._known, intent))
+        """Return the names of the topologies that were added, deleted or updated since the last pass."""
+        before, now = (
+            {name: stored.generation for name, stored in topologies.items()}
+            for topologies in (self._known, intent)
+        )
         return {name for name, _ in before.items() ^ now.items()}
 
     def _know(self, intent: Intent) -> None:
-        """Record the intent as made, and reset hit counts of replaced rules."""
+        """Remember the applied topologies, and reset the hit counts of changed or deleted ACL rules."""
         for name in self._edited(intent) & self._known.keys():
-            now = _rules(intent[name], self._known[name]) if name in intent else {}
-            before = _rules(self._known[name], intent.get(name))
-            self.openflow.forget_counts(mark for mark, rule in before.items() if now.get(mark) != rule)
+            new_rules = _rules(intent[name], self._known[name]) if name in intent else {}
+            old_rules = _rules(self._known[name], intent.get(name))
+            self.openflow.forget_counts(
+                cookie for cookie, rule in old_rules.items() if new_rules.get(cookie) != rule
+            )
         unseen = intent.keys() - self._known.keys()
         applied = self.store.applied() if unseen else {}
-        for name in unseen:  # whether rules were edited while no daemon ran is unknown
+        # Rules may have been edited while the daemon was stopped. Reset a topology's hit counts unless this
+        # host has already applied its current generation.
+        for name in unseen:
             if name not in applied or applied[name][0] != intent[name].generation:
                 self.openflow.forget_counts(_rules(intent[name]))
         self._known = intent

@@ -1,4 +1,4 @@
-"""Result of a reconcile pass: outcomes, differences found, changes made; interface of its watchers. Pure."""
+"""Define the results of a reconcile pass, and the interface for watchers that receive the results."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ from vswitchctl.reconcile.diff import Delta
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What the last pass achieved for one topology.
+    """The result of a reconcile pass for one topology.
 
-    generation: the one that was compiled. verified: read back and found as declared.
-    failures / pending: entity -> reason. gone: the topology is no longer in the intent.
-    remarks: notes that nothing waits for, such as on a virtual machine that does not run.
-    members: the NICs that had joined the topology by a network's name when it was compiled.
+    - `generation` is the version of the topology that was compiled.
+    - `verified` is true if the host's state was read back and matches the topology.
+    - `failures` and `pending` map each failed or waiting entity to the reason.
+    - `gone` is true if the topology is no longer declared for this host.
+    - `remarks` holds notes that do not delay an apply, for example that a VM is not running.
+    - `members` lists the VM NICs that had joined the topology by network name when it was compiled.
     """
 
     generation: int
@@ -36,9 +38,18 @@ class Outcome:
 
 
 def parts(outcomes: Mapping[str, Outcome]) -> tuple[frozenset[str], Mapping[str, str]]:
-    """Topologies that have a part here, or may have; and removed ones -> why something of them is left."""
-    gone = {name: one for name, one in outcomes.items() if one.gone and (one.verified or one.failures)}
-    failed = {name: next(iter(one.failures.values())) for name, one in gone.items() if one.failures}
+    """Return the topologies that may be present on this host, and the failed deletions.
+
+    The second value maps each incompletely deleted topology to the reason for the failure.
+    """
+    gone = {
+        name: outcome
+        for name, outcome in outcomes.items()
+        if outcome.gone and (outcome.verified or outcome.failures)
+    }
+    failed = {
+        name: next(iter(outcome.failures.values())) for name, outcome in gone.items() if outcome.failures
+    }
     return frozenset(outcomes.keys() - gone.keys()), failed
 
 
@@ -49,23 +60,26 @@ def outcomes(
     pending: Mapping[Owner, str],
     remarks: Mapping[Owner, Remark],
 ) -> dict[str, Outcome]:
-    """The outcome of each topology of the intent, and of removed ones until all of them is gone."""
-    found = {}
+    """Return the outcome of each declared topology.
+
+    A deleted topology also has an outcome until all its resources have been removed.
+    """
+    results = {}
     for name, stored in intent.items():
-        own = {owner: one for owner, one in remarks.items() if owner.topology == name}
-        failed = {owner: one.reason for owner, one in own.items() if one.status == "failed"}
+        own_remarks = {owner: remark for owner, remark in remarks.items() if owner.topology == name}
+        failed = {owner: remark.reason for owner, remark in own_remarks.items() if remark.status == "failed"}
         failed |= _of(name, failures)
         waiting = {owner: text for owner, text in _of(name, pending).items() if owner not in failed}
         verified = not failed and not waiting
-        found[name] = Outcome(
-            stored.generation, verified, failed, waiting, remarks=own, members=stored.members
+        results[name] = Outcome(
+            stored.generation, verified, failed, waiting, remarks=own_remarks, members=stored.members
         )
     gone = {name for name, outcome in last.items() if not (outcome.gone and outcome.verified)}
     gone |= {owner.topology for owner in failures}
     for name in sorted(gone - intent.keys()):
-        left = _of(name, failures)
-        found[name] = Outcome(0, verified=not left, failures=left, pending={}, gone=True)
-    return found
+        leftovers = _of(name, failures)
+        results[name] = Outcome(0, verified=not leftovers, failures=leftovers, pending={}, gone=True)
+    return results
 
 
 def _of(topology: str, reasons: Mapping[Owner, str]) -> dict[Owner, str]:
@@ -74,10 +88,11 @@ def _of(topology: str, reasons: Mapping[Owner, str]) -> dict[Owner, str]:
 
 @dataclass(slots=True)
 class PassChanges:
-    """What a pass found when it began, and the changes that it tried.
+    """The differences that a reconcile pass found, and the changes that the pass attempted.
 
-    flows, meters: bridge -> differences, for bridges that were compared as a whole. Where only the changed
-    parts were compared, nothing else differed. flow_mods: bridge -> number sent.
+    `found` is the state of Open vSwitch at the start of the pass. `flows` and `meters` list the differences
+    of each bridge that was compared in full. A bridge that was compared incrementally had no unexpected
+    differences. `flow_mods` counts the flow modifications that were sent to each bridge.
     """
 
     found: ObservedOvs | None = None
@@ -92,7 +107,7 @@ class PassChanges:
 
 @dataclass(frozen=True, slots=True)
 class PassStep:
-    """Progress of the current pass: changes done of total, and the current step."""
+    """The progress of a running pass: the step's name, and the numbers of finished and total changes."""
 
     done: int = 0
     total: int = 0
@@ -101,10 +116,11 @@ class PassStep:
 
 @dataclass(frozen=True, slots=True)
 class Pass:
-    """The result of one pass over the host.
+    """The result of one reconcile pass on a host.
 
-    stale: why the outside could not be read, '' where it could. changes: number made or tried.
-    ovs, netlink, domains: as last read; None before the first successful read.
+    `stale` is the reason why the host's state could not be read, and is empty on success. `changes` counts
+    the attempted changes. `ovs`, `netlink` and `domains` hold the last observed state, and are None before
+    the first successful read.
     """
 
     number: int = 0
@@ -119,13 +135,16 @@ class Pass:
 
 
 class Watcher:
-    """Callbacks of the loop, called in its thread: they must be quick, and raise nothing."""
+    """The base class for observers of the reconcile loop.
+
+    The callbacks run in the loop's thread, so they must return quickly and must not raise exceptions.
+    """
 
     def step(self, step: PassStep) -> None:
-        """The pass under way has begun another step."""
+        """Handle the start of a new step in the running reconcile pass."""
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Handle the end of a pass. The loop's snapshot already contains `after`."""
 
     def hangs(self) -> None:
-        """Handle the start of a hang. Unlike the other methods, this method runs in the watchdog's thread."""
+        """Handle the report that the reconcile loop hangs. This method runs in the watchdog's thread."""

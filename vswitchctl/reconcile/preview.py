@@ -13,13 +13,16 @@ from vswitchctl.reconcile.host_state import HostState
 
 
 class Preview:
-    """Reads, compiles and compares with the caches of a loop. Pause the loop while you use this object."""
+    """Calculates changes without applying them, using the caches of a reconcile loop.
+
+    Pause the loop while you use this object.
+    """
 
     def __init__(self, state: HostState, replica: FlowReplica) -> None:
         self._state = state
         self._replica = replica
         self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
-        """For each datapath, when `flow_dry_run.py` last probed it and which kinds of flows it accepted."""
+        """This cache holds the time of each datapath's last dry run, and the accepted kinds of flows."""
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
         """Read the kernel's devices and the underlays. Raises ApplyError."""
@@ -47,7 +50,10 @@ class Preview:
     def diff_flows(
         self, bridge: str, desired: PartedTable | None, observed: FlowTable | None
     ) -> Delta[FlowKey, FlowValue]:
-        """Return the flow changes of a bridge. None stands for a bridge that is not desired or not there."""
+        """Return the flow changes that a bridge needs.
+
+        `desired` is None if the bridge will be deleted. `observed` is None if the bridge does not exist yet.
+        """
         settled = None if observed is None else self._replica.settled(bridge)
         return diff_flows(desired, observed or {}, settled)
 

@@ -1,4 +1,4 @@
-"""Interfaces of the reconcile loop that hosts and remote switches implement each in their own way."""
+"""Define the driver interfaces that let the reconcile loop manage both hosts and remote switches."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs, PortKey, PortQueue
 
 Progress = Callable[[int], None]
-"""Called with the number of changes done since the last call."""
+"""A progress callback receives the number of changes that were completed since its last call."""
 
 Begin = Callable[[str, int], Progress]
-"""Begins a step of a pass, from its name and its number of changes."""
+"""This callback starts a step of a reconcile pass, given the step's name and number of changes."""
 
 
 class Netlink(Protocol):
-    """The kernel's namespaces and links. `read` is cached until an event invalidates it."""
+    """The interface for reading and changing the kernel's network namespaces and devices.
+
+    The result of `read` is cached until a kernel event invalidates it.
+    """
 
     def read(self) -> ObservedNetlink: ...
 
@@ -40,7 +43,7 @@ class Netlink(Protocol):
 
 
 class Ovs(Protocol):
-    """Open vSwitch's database."""
+    """The interface for reading and changing the configuration database of Open vSwitch."""
 
     @property
     def connected(self) -> bool: ...
@@ -64,17 +67,21 @@ class Ovs(Protocol):
 
 
 class IntentStore(Protocol):
-    """The intent database, as far as the loop needs it."""
+    """The operations of the intent database that the reconcile loop uses."""
 
     def read(self) -> Intent: ...
 
     def applied(self) -> Mapping[str, tuple[int, str, str]]:
-        """Topology -> last report: generation, status and reason. Raises Unreachable."""
+        """Return the last reported (generation, status, reason) of each topology. Raises Unreachable."""
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None: ...
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """there: topologies that the host has a part of. failed: others -> why something of them is left."""
+        """Report which topologies remain on this host.
+
+        `there` names the topologies that are present. `failed` maps each incompletely deleted topology to the
+        reason for the failure.
+        """
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
-        """Report tunnels of this host that carry nothing, as (topology, bridge, bridge)."""
+        """Report this host's failed tunnels. Each tunnel is given by its topology and its two bridges."""

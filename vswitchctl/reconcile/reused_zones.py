@@ -1,9 +1,13 @@
-"""Conntrack zones that pass to another interface: it stays closed until old connections are flushed.
+"""Flush a conntrack zone before reusing it, so that an interface never inherits old connections.
 
-A zone that no interface had is flushed before the first flows lead into it. For any other, a pass first
-corrects all flows; those that lead into such a zone drop. Once the old interface has left the zone on every
-bridge, the zone is flushed, and only then do flows lead into it. A pass that is cut short leaves the port
-closed, and the next one begins again.
+A previously unused zone is flushed before the first flows use it. A zone that belonged to another interface
+is reassigned in three steps:
+
+1. The reconcile pass updates all flows, but the flows that would use the zone drop their packets.
+2. When no bridge uses the zone for the old interface any more, the pass flushes the zone.
+3. The pass installs the flows that use the zone for the new interface.
+
+If a pass is interrupted, the new interface stays blocked, and the next pass repeats the steps.
 """
 
 from __future__ import annotations
@@ -18,17 +22,18 @@ from vswitchctl.pipeline.zones import ZoneUse, into_zones, without_zones, zone_u
 
 @dataclass(slots=True)
 class Zones:
-    """Conntrack zones by interface.
+    """Tracks which interface uses each conntrack zone.
 
-    users: zone -> cookie of the interface with connections in it. seen: bridges looked at.
-    Lives as long as the daemon; what was before is read from the flows that are there.
+    `users` maps each zone to the flow cookie of its interface. `seen` names the bridges whose flows have been
+    scanned. After a restart, the daemon rebuilds this data from the installed flows.
     """
 
-    users: Mapping[int, int] = field(default_factory=dict)  # Snapshots share it, so it is never modified.
+    # Snapshots share the `users` mapping, so the mapping is replaced instead of modified.
+    users: Mapping[int, int] = field(default_factory=dict)
     seen: set[str] = field(default_factory=set)
 
     def learn_users(self, bridge: str, flows: FlowTable) -> None:
-        """Learn each zone's interface from a bridge's flows. Only the first look at a bridge costs time."""
+        """Learn from a bridge's flows which interface uses each zone. Each bridge is scanned only once."""
         if bridge not in self.seen:
             self.seen.add(bridge)
             new_users: dict[int, int] = {}
@@ -38,50 +43,56 @@ class Zones:
                 self.users = {**new_users, **self.users}
 
     def given(self, desired: FlowTable, observed: FlowTable) -> set[ZoneUse]:
-        """Zones that missing or changed flows give to an interface that did not have them."""
+        """Return the (zone, interface) pairs that the desired flows newly assign."""
         if desired == observed:
             return set()
         entering = into_zones(desired).items()
         return self.not_flushed(zone_uses({key: to for key, to in entering if observed.get(key) != to}))
 
     def not_flushed(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:
-        """Those of the uses for which the zone has yet to be flushed."""
+        """Return the (zone, interface) pairs whose zone must be flushed before the interface uses it."""
         return {(zone, user) for zone, user in uses if self.users.get(zone) != user}
 
     def flushed(self, uses: Collection[ZoneUse]) -> None:
-        """Record that these zones were flushed and belong to these interfaces."""
+        """Record that each zone in `uses` was flushed and now belongs to its new interface."""
         self.users = {**self.users, **dict(uses)}
 
     def had_another(self, uses: Collection[ZoneUse]) -> bool:
-        """Whether any of these zones has a known earlier user."""
+        """Check whether any zone in `uses` is known to have belonged to an interface before."""
         return any(zone in self.users for zone, _ in uses)
 
 
 @dataclass(slots=True)
 class Handover:
-    """Zones that get another interface in one pass. waiting: bridge -> zones and their new interfaces."""
+    """Tracks the conntrack zones that are reassigned to other interfaces during one reconcile pass.
+
+    `waiting` maps each bridge to the (zone, new interface) pairs that wait for a flush.
+    """
 
     zones: Zones
     waiting: dict[str, set[ZoneUse]] = field(default_factory=dict)
 
     def closed(self, bridge: str, desired: FlowTable, observed: FlowTable) -> FlowTable:
-        """The desired flows, except that those into a zone that changes its interface drop for now."""
-        given = self.zones.given(desired, observed)
-        if not given:
+        """Return the desired flows, changed to drop the packets for zones that still need a flush."""
+        reassigned = self.zones.given(desired, observed)
+        if not reassigned:
             return desired
-        self.waiting[bridge] = given
-        return without_zones(desired, {zone for zone, _ in given})
+        self.waiting[bridge] = reassigned
+        return without_zones(desired, {zone for zone, _ in reassigned})
 
     def uses(self) -> set[ZoneUse]:
-        return {use for given in self.waiting.values() for use in given}
+        return {use for reassigned in self.waiting.values() for use in reassigned}
 
 
 def one_of_each(datapaths: Mapping[str, str]) -> list[str]:
-    """One bridge of each datapath type (bridge -> its type): each type has a connection table of its own."""
+    """Choose one bridge for each datapath type, because each type has its own conntrack table.
+
+    `datapaths` maps each bridge to its datapath type.
+    """
     return sorted({kind: bridge for bridge, kind in sorted(datapaths.items(), reverse=True)}.values())
 
 
 def bridge_of_each(bridges: Mapping[str, OvsBridgeSpec]) -> dict[str, str]:
-    """Datapath type -> one bridge on it."""
+    """Return a mapping from each datapath type to one local bridge of that type."""
     types = {bridge: spec.datapath_type for bridge, spec in bridges.items() if not spec.far}
     return {types[bridge]: bridge for bridge in one_of_each(types)}

@@ -40,18 +40,18 @@ class Snapshot:
     """The state of a host's reconcile loop at one moment. Any thread may keep and read a snapshot."""
 
     last_pass: Pass = field(default_factory=Pass)
-    """The last finished pass. It is marked as stale while the loop hangs."""
+    """This field holds the last finished pass, which is marked as stale while the loop hangs."""
     step: PassStep = field(default_factory=PassStep)
-    """The progress of the running pass."""
+    """This field shows the progress of the running reconcile pass."""
     facts: SubmittedFacts = field(default_factory=dict)
     failed_ports: frozenset[PortKey] = frozenset()
-    """The tunnels and uplinks that the last pass counted as failed. New tunnels get time to come up."""
+    """These tunnels and uplinks were down in the last pass, excluding new ports that are starting up."""
     zone_users: Mapping[int, int] = field(default_factory=dict)
-    """For each conntrack zone, the cookie of the interface whose connections are in the zone."""
+    """This field maps each conntrack zone to the flow cookie of the interface that uses the zone."""
     dirty_bridges: int = 0
-    """The number of bridges whose flows must be read again."""
+    """This field counts the bridges whose flows must be read again."""
     hang: Activity | None = None
-    """The step in which the loop hangs, or None if the loop makes progress."""
+    """This field holds the step in which the loop hangs, or None if the loop makes progress."""
 
     def fact(self, fact: Fact[Value]) -> Value:
         """Return the last submitted value of a fact, or its default."""

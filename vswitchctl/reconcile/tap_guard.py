@@ -1,7 +1,7 @@
-"""Restores the nftables table that keeps plugged TAPs out of Linux bridges, where it was deleted.
+"""Restore the nftables table that isolates the TAP devices of VMs from Linux bridges.
 
-`nft flush ruleset`, with which many firewall scripts begin, deletes it like all others. It is needed while
-the daemon is away, so it is looked for after each pass, the first included, and when the daemon ends.
+Many firewall scripts begin with `nft flush ruleset`, which also deletes this table. The table is needed while
+the daemon is stopped, so the daemon checks the table after every reconcile pass and at shutdown.
 """
 
 from __future__ import annotations
@@ -15,21 +15,27 @@ LOG = logging.getLogger(__name__)
 
 
 class TapGuard(Watcher):
-    """A watcher of the loop."""
+    """Checks after each reconcile pass that the nftables table for isolating TAP devices exists."""
 
     def __init__(self, guard: Callable[[], bool]) -> None:
-        """guard: creates the table if it is missing, and returns whether it was. Raises OSError."""
+        """Store the function `guard`, which creates the nftables table if the table is missing.
+
+        `guard` returns whether it created the table, and may raise OSError.
+        """
         self._guard = guard
         self._plugged = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """See `Watcher.passed`. A stale pass does not know whether TAPs are plugged any more."""
+        """Restore the nftables table if the pass found TAP devices attached to Open vSwitch.
+
+        A stale pass restores nothing, because its list of TAP devices may be outdated.
+        """
         taps = {} if after.stale or after.netlink is None else after.netlink.owned.taps
         self._plugged = any(not tap.master for tap in taps.values())
         self.restore()
 
     def restore(self) -> None:
-        """Create the table again if it is missing, and TAPs were plugged after the last pass."""
+        """Recreate the nftables table if it is missing and the last pass found attached TAP devices."""
         if not self._plugged:
             return
         try:
@@ -39,7 +45,9 @@ class TapGuard(Watcher):
                     "While the daemon is stopped, this table isolates the TAP devices of VMs from "
                     "Linux bridges"
                 )
-        except OSError as error:  # as where the kernel has no nftables for bridges: plugging a TAP warned
+        # The kernel may lack nftables support for bridges. Attaching the TAP device has already logged a
+        # warning about that.
+        except OSError as error:
             LOG.debug(
                 (
                     "cannot restore the nftables table that keeps the TAP devices of VMs out of Linux "

@@ -22,7 +22,10 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 HANG_TIMEOUT: Final = scaled(40.0)
-"""Seconds without progress. This is longer than the wait for a reply of a switch, which has its own error."""
+"""The reconcile loop counts as hanging after this many seconds without progress.
+
+The value exceeds the timeout for a switch's reply, so that a silent switch causes a more specific error.
+"""
 
 CHECK_INTERVAL: Final = 1.0
 
@@ -54,7 +57,7 @@ class Activity(NamedTuple):
 
 
 class WatchedLock:
-    """A reentrant lock. A thread that waits for it gives up once the holder hangs."""
+    """A reentrant lock that raises an error in waiting threads if the lock's holder hangs."""
 
     def __init__(self, timeout: float = HANG_TIMEOUT) -> None:
         self._timeout = timeout
@@ -106,7 +109,7 @@ class WatchedLock:
 
     @contextmanager
     def watching(self, step: str) -> Iterator[None]:
-        """Watch a step that the loop's thread runs without the lock."""
+        """Detect a hang in a step that the reconcile loop runs without holding the lock."""
         self._unlocked = self._activity(threading.get_ident(), step)
         try:
             yield
@@ -114,7 +117,7 @@ class WatchedLock:
             self._unlocked = None
 
     def hang(self) -> Activity | None:
-        """Return the activity that hangs, or None."""
+        """Return the step that has missed its progress deadline, or None if nothing hangs."""
         now = time.monotonic()
         return next((work for work in (self._holder, self._unlocked) if work and work.deadline < now), None)
 
@@ -160,7 +163,8 @@ def watchdog(lock: WatchedLock, host: str, on_change: Callable[[str], None]) -> 
 
 def _stacks(hang: Activity) -> str:
     """Return the stack of the thread that hangs, and the stacks of the threads that a pass starts."""
-    frames = sys._current_frames()  # This function is documented, although its name has an underscore.
+    # sys._current_frames is a documented function, although its name begins with an underscore.
+    frames = sys._current_frames()
     return "".join(
         f"Stack of thread '{thread.name}':\n{''.join(traceback.format_stack(frames[thread.ident]))}"
         for thread in threading.enumerate()

@@ -1,1 +1,1 @@
-"""Remote switches, on machines without a daemon: each has a reconcile loop of its own here."""
+"""Manage remote switches, which run no vswitchctl daemon, with one reconcile loop for each switch."""

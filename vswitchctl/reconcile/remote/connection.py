@@ -1,4 +1,4 @@
-"""The drivers and the reconcile loop of one remote switch, on a machine without a daemon."""
+"""Create the drivers and the reconcile loop for a remote switch, which runs no vswitchctl daemon."""
 
 from __future__ import annotations
 
@@ -24,17 +24,20 @@ from vswitchctl.reconcile.watchdog import HANG_TIMEOUT
 from vswitchctl.time_scale import scaled
 
 QUERY_TIMEOUT = scaled(2.0)
-"""Seconds that a query of such a switch waits while its loop or another caller uses it."""
+"""A query waits at most this many seconds while another thread uses the remote switch."""
 
 LIMITS = Limits(turn=QUERY_TIMEOUT, silence=scaled(5.0), whole=scaled(120.0), octets=256 * 2**20)
-"""A million flows are 200 MB, and a switch takes some ten seconds for them."""
+"""These limits allow for a reply with a million flows, which is 200 MB and takes about ten seconds."""
 
 SLOW_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
-"""Seconds without progress after which the loop hangs. A slow switch first reaches its own limit."""
+"""The loop of a remote switch counts as hanging after this many seconds without progress.
+
+The value exceeds the reply timeout, so that a slow switch causes a timeout error instead of a hang.
+"""
 
 
 class SwitchConnections:
-    """See `vswitchctl.reconcile.remote.switches.Connections`."""
+    """Holds the OpenFlow driver, the OVSDB driver and the reconcile loop of one remote switch."""
 
     def __init__(
         self,
@@ -46,19 +49,22 @@ class SwitchConnections:
         directory: Path,
         openflow: Callable[..., OpenFlowDriver],
     ) -> None:
-        """openflow: makes the driver, from where bridges are reached and the callback for changes."""
+        """Create the drivers and the reconcile loop for the remote switch `switch`.
+
+        `openflow` creates the OpenFlow driver from the transports to the bridges and a change callback.
+        """
         self._doors = RemoteTransports(switch.sessions, directory)
         self._ports: NamedPorts | None = None
         self._ovsdb: OvsdbDriver | None = None
         ovs: Ovs
-        made = partial(openflow, self._doors, self._mark, limits=LIMITS)
+        create_driver = partial(openflow, self._doors, self._mark, limits=LIMITS)
         if switch.ovsdb:
-            self._openflow = made()
+            self._openflow = create_driver()
             ovs = self._ovsdb = OvsdbDriver(
                 switch.ovsdb, on_change=self._mark, topologies=of.keys(), pki_dir=directory
             )
         else:
-            self._openflow = made(on_ports=self._mark)
+            self._openflow = create_driver(on_ports=self._mark)
             ovs = self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridges(switch, of))
             self._openflow.keep(switch.sessions)
         system_datapath = self._ovsdb.system_datapath if self._ovsdb is not None else lambda: False
@@ -68,20 +74,23 @@ class SwitchConnections:
         self.loop = Loop(Unreported(intents.read), state, self._openflow, query_timeout=QUERY_TIMEOUT)
 
     def reach(self, switch: RemoteSwitch) -> None:
-        """See `Connections`."""
+        """Update the list of the remote switch's bridges and their OpenFlow addresses."""
         self._doors.sessions = switch.sessions
         if self._ports is not None:
             self._ports.bridges = tuple(switch.sessions)
             self._openflow.keep(switch.sessions)
 
     def close(self) -> None:
-        """See `Connections`."""
+        """Close the OpenFlow and OVSDB connections. This may block for several seconds."""
         self._openflow.close()
         if self._ovsdb is not None:
             self._ovsdb.close()
 
     def _mark(self, bridge: str | None = None) -> None:
-        """Mark the loop. Drivers may report before there is one, which begins by reading everything."""
+        """Request a reconcile pass because a driver has reported a change.
+
+        A report that arrives before the loop exists is ignored, because the first pass reads everything.
+        """
         if self._ports is not None and bridge is not None:
             self._ports.forget(bridge)
         loop = getattr(self, "loop", None)
@@ -90,7 +99,7 @@ class SwitchConnections:
 
 
 def _bridges(switch: RemoteSwitch, of: Parts) -> dict[str, OvsBridgeSpec]:
-    """The switch's bridges as topologies would declare them."""
+    """Build the specifications of a remote switch's bridges from the topologies that own them."""
     owners = {owner.entity.removeprefix("nodes/"): owner for owners in of.values() for owner in owners}
     return {
         bridge: OvsBridgeSpec(owners[bridge], "netdev", listens=parse_server_address(session).passive)

@@ -1,4 +1,7 @@
-"""A file of the remote switches that have something of ours, for a daemon that restarts while one is away."""
+"""Record in a file which remote switches vswitchctl has configured.
+
+The file lets the daemon clean up a switch even if the daemon restarts while the switch is unreachable.
+"""
 
 from __future__ import annotations
 
@@ -14,20 +17,26 @@ from vswitchctl.pki.private_file import write_private
 LOG = logging.getLogger(__name__)
 
 Parts = dict[str, frozenset[Owner]]
-"""Topology -> its bridges at a switch, until all of it is removed there."""
+"""Maps each topology to its bridges on a remote switch, until the topology is fully removed there."""
 
 
 class KnownSwitches:
-    """Switches with leftovers, which a restarted daemon cannot learn from any topology. path: of the file."""
+    """The file that lists the remote switches on which vswitchctl has resources.
+
+    A restarted daemon needs the file to find the switches of deleted topologies.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def read(self) -> dict[str, tuple[RemoteSwitch, Parts]]:
-        """Empty where there is no such file, or it is damaged."""
+        """Return the recorded switches, or an empty mapping if the file is missing or damaged."""
         try:
-            found = json.loads(self._path.read_text(encoding="utf-8"))
-            return {place: (RemoteSwitch(*one["switch"]), _parts(one["of"])) for place, one in found.items()}
+            content = json.loads(self._path.read_text(encoding="utf-8"))
+            return {
+                place: (RemoteSwitch(*entry["switch"]), _parts(entry["of"]))
+                for place, entry in content.items()
+            }
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
@@ -42,13 +51,16 @@ class KnownSwitches:
             return {}
 
     def write(self, switches: Mapping[str, tuple[RemoteSwitch, Parts]]) -> None:
-        """Raises nothing: without it, leftovers of a topology stay on a switch that is away."""
+        """Save the list of remote switches, and only log a warning if writing fails.
+
+        Without the file, a deleted topology may leave resources behind on an unreachable switch.
+        """
         content = {
             place: {
                 "switch": switch,
-                "of": {name: [one.text for one in owners] for name, owners in of.items()},
+                "of": {name: [owner.text for owner in owners] for name, owners in parts.items()},
             }
-            for place, (switch, of) in switches.items()
+            for place, (switch, parts) in switches.items()
         }
         try:
             write_private(self._path, json.dumps(content).encode())

@@ -1,4 +1,4 @@
-"""Merges the pass of a host with the passes of its remote switches. Pure."""
+"""Merge the result of a host's reconcile pass with the results of its remote switches."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.reconcile.passes import Outcome, Pass
 
 
 def both(here: Outcome | None, there: Outcome) -> Outcome:
-    """Merge two outcomes of a topology that is on several machines."""
+    """Merge a topology's outcome on a remote switch (`there`) into its outcome so far (`here`)."""
     if here is None:
         return there
     return Outcome(
@@ -26,9 +26,9 @@ def both(here: Outcome | None, there: Outcome) -> Outcome:
 
 
 def confined(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
-    """The last pass of a switch, limited to the bridges that are declared there.
+    """Return the last reconcile pass of a remote switch, restricted to the declared bridges.
 
-    A switch that never answered has its bridges as they are declared.
+    If the switch has never replied, the desired bridges are taken from `declared`.
     """
     owned = {**declared, **last.desired.ovs.bridges}
     desired = replace(last.desired, ovs=OvsState(owned, last.desired.ovs.ports))
@@ -36,7 +36,7 @@ def confined(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
 
 
 def _only(there: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
-    """The observed state of these bridges alone."""
+    """Return the observed state of Open vSwitch, restricted to `bridges` and their ports."""
     owned = OvsState(
         {name: spec for name, spec in there.owned.bridges.items() if name in bridges},
         {key: spec for key, spec in there.owned.ports.items() if key.bridge in bridges},
@@ -47,36 +47,39 @@ def _only(there: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
 
 
 def united(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
-    """The desired state of the host and its switches."""
-    every = [here, *(one.desired for one in passes)]
+    """Merge the desired state of the host with the desired states of its remote switches."""
+    states = [here, *(remote_pass.desired for remote_pass in passes)]
     return replace(
         here,
         ovs=OvsState(
-            {name: spec for one in every for name, spec in one.ovs.bridges.items()},
-            {key: spec for one in every for key, spec in one.ovs.ports.items()},
+            {name: spec for state in states for name, spec in state.ovs.bridges.items()},
+            {key: spec for state in states for key, spec in state.ovs.ports.items()},
         ),
-        flows={bridge: flows for one in every for bridge, flows in one.flows.items()},
-        cookies=ChainMap(*(one.cookies for one in every)),  # type: ignore[arg-type]  # read-only
-        pending={owner: why for one in every for owner, why in one.pending.items()},
-        meters={bridge: meters for one in every for bridge, meters in one.meters.items()},
-        meter_owners={key: owner for one in every for key, owner in one.meter_owners.items()},
-        remarks={owner: remark for one in every for owner, remark in one.remarks.items()},
-        tunnels={key: ends for one in every for key, ends in one.tunnels.items()},
-        lan_uplinks={key: ends for one in every for key, ends in one.lan_uplinks.items()},
-        next_hop_probes=tuple(probe for one in every for probe in one.next_hop_probes),
-        answered=here.answered.union(*(one.answered for one in every)),
+        flows={bridge: flows for state in states for bridge, flows in state.flows.items()},
+        cookies=ChainMap(*(state.cookies for state in states)),  # type: ignore[arg-type]  # read-only
+        pending={owner: reason for state in states for owner, reason in state.pending.items()},
+        meters={bridge: meters for state in states for bridge, meters in state.meters.items()},
+        meter_owners={key: owner for state in states for key, owner in state.meter_owners.items()},
+        remarks={owner: remark for state in states for owner, remark in state.remarks.items()},
+        tunnels={key: ends for state in states for key, ends in state.tunnels.items()},
+        lan_uplinks={key: ends for state in states for key, ends in state.lan_uplinks.items()},
+        next_hop_probes=tuple(probe for state in states for probe in state.next_hop_probes),
+        answered=here.answered.union(*(state.answered for state in states)),
     )
 
 
 def united_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
-    """The observed state of the host and its switches; of names, datapaths and foreign objects the host's."""
-    every = [here, *(one.ovs for one in passes if one.ovs is not None)]
+    """Merge the observed bridges and ports of the host and its remote switches.
+
+    All other fields, such as the names in use, datapath types and foreign objects, describe only the host.
+    """
+    states = [here, *(remote_pass.ovs for remote_pass in passes if remote_pass.ovs is not None)]
     return replace(
         here,
         owned=OvsState(
-            {name: spec for one in every for name, spec in one.owned.bridges.items()},
-            {key: spec for one in every for key, spec in one.owned.ports.items()},
+            {name: spec for state in states for name, spec in state.owned.bridges.items()},
+            {key: spec for state in states for key, spec in state.owned.ports.items()},
         ),
-        ofports={key: number for one in every for key, number in one.ofports.items()},
-        down={key: worked for one in every for key, worked in one.down.items()},
+        ofports={key: number for state in states for key, number in state.ofports.items()},
+        down={key: worked for state in states for key, worked in state.down.items()},
     )

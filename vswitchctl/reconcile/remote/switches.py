@@ -1,7 +1,7 @@
-"""Remote switches, on machines without a daemon: each has its own loop; results join this host's.
+"""Run a reconcile loop for each remote switch, and merge the results into this host's results.
 
-So a slow or failing switch delays no other. Its loop treats it as a host with a kernel that cannot be
-queried.
+A remote switch runs no vswitchctl daemon. Each switch has its own loop, so that a slow or failing switch does
+not delay other switches. The loop treats the switch as a host whose kernel cannot be queried.
 """
 
 from __future__ import annotations
@@ -32,14 +32,17 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 REST = 60.0
-"""Seconds until a loop that a defect has ended restarts: what a switch sends must not end the daemon."""
+"""The loop of a remote switch restarts this many seconds after an unexpected exception.
+
+The exception is caught because data from a switch must never terminate the daemon.
+"""
 
 STOP_SECONDS = scaled(5.0)
-"""Timeout for a pass under way to end; after that its thread is left to itself."""
+"""When a loop is stopped, its running pass gets this many seconds before the thread is abandoned."""
 
 
 class NoKernel:
-    """Stand-in for the kernel of another machine: it has nothing of ours, and reports nothing."""
+    """A netlink driver stub for remote switches, which reports no devices and rejects all changes."""
 
     def read(self) -> ObservedNetlink:
         return _NOTHING
@@ -77,7 +80,10 @@ _NOTHING = ObservedNetlink(NetlinkState(), {}, {}, {})
 
 @dataclass(frozen=True, slots=True)
 class Unreported:
-    """Topologies without status reports: the results of a switch are reported by its host's loop."""
+    """A read-only intent store for the loop of a remote switch.
+
+    The store discards status reports, because the host's loop reports the status of the switch.
+    """
 
     read: Callable[[], Intent]
 
@@ -85,38 +91,42 @@ class Unreported:
         return {}
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
-        """The host's loop reports."""
+        """Do nothing, because the host's loop reports the status of the topology."""
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """As `report`."""
+        """Do nothing, because the host's loop reports the removed topologies."""
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
-        """As `report`."""
+        """Do nothing, because the host's loop reports the failed tunnels."""
 
 
 class Connections(Protocol):
-    """The drivers of one switch, and their loop."""
+    """The interface to the drivers and the reconcile loop of one remote switch."""
 
     @property
     def loop(self) -> Loop: ...
 
     def reach(self, switch: RemoteSwitch) -> None:
-        """Use these bridges and addresses from now on."""
+        """Update the list of the remote switch's bridges and their OpenFlow addresses."""
 
     def close(self) -> None:
-        """Close all connections. May block for some seconds."""
+        """Close all connections to the switch. This may block for several seconds."""
 
 
 Connect = Callable[[str, RemoteSwitch, Parts], Connections]
-"""From a place, what is known of it, and the topologies with ownership marks there. Never blocks."""
+"""A function of this type creates the connections to a remote switch without blocking.
+
+The arguments are the switch's name, its settings, and the topologies that own resources on the switch.
+"""
 
 
 @dataclass(slots=True)
 class _Remote:
-    """A managed switch.
+    """The state of a remote switch that this host manages.
 
-    parts: topologies that have a part there. of: see `Parts`.
-    since: topology -> number of passes begun when its part last changed; their results are outdated.
+    `parts` holds the topologies that currently use the switch. `of` maps each topology to its bridges on the
+    switch, and includes deleted topologies that still need cleanup. `since` maps each topology to the number
+    of the last pass that began before the topology changed. Results up to that pass are outdated.
     """
 
     connections: Connections
@@ -132,7 +142,7 @@ class _Remote:
 
     @property
     def declared(self) -> dict[str, OvsBridgeSpec]:
-        """Its bridges, as far as the topology file describes them."""
+        """Return the bridges that the topologies declare on this switch."""
         return {
             name: OvsBridgeSpec(
                 Owner(topology, f"nodes/{name}"), node.datapath, listens=self.switch.sessions[name]
@@ -143,16 +153,17 @@ class _Remote:
         }
 
     def end(self) -> None:
-        """Stop the loop; its thread ends with the pass under way."""
+        """Stop the switch's loop, close its connections, and wait briefly for the running pass."""
         self.loop.stop()
         self.connections.close()
         self.thread.join(STOP_SECONDS)
 
 
 class RemoteSwitches(Watcher):
-    """The switches that this host's daemon manages. `follow` and `join` belong to the host's loop.
+    """Manages the reconcile loops of this host's remote switches.
 
-    on_change is called, by a switch's thread, when there is something new to join.
+    Only the host's loop may call `follow` and `join`. A switch's thread calls `on_change` when the switch has
+    new results.
     """
 
     def __init__(self, host: str, connect: Connect, leftovers: KnownSwitches) -> None:
@@ -167,13 +178,13 @@ class RemoteSwitches(Watcher):
         self._known: dict[str, tuple[Stored, Mapping[str, RemoteSwitch]]] = {}
         self._closing = threading.Event()
 
-    # -- for the host's loop -------------------------------------------------------------------------------
+    # The host's reconcile loop calls the following methods.
 
     def follow(self, intent: Intent) -> None:
-        """Run a loop for each switch of the intent that this host manages, and each that has leftovers."""
+        """Run a loop for each remote switch that this host manages or must still clean up."""
         wanted = self._wanted(intent)
-        for place, (switch, of) in self._left.items():
-            self._begin(place, switch, of)
+        for place, (switch, bridges) in self._left.items():
+            self._begin(place, switch, bridges)
         self._left = {}
         for place, (switch, parts) in wanted.items():
             remote = self._remotes.get(place) or self._begin(place, switch, {})
@@ -190,28 +201,28 @@ class RemoteSwitches(Watcher):
                 remote.thread.start()
 
     def join(self, done: Pass, pass_changes: PassChanges) -> Pass:
-        """Merge a pass of the host with the results of its switches since the last one."""
+        """Merge the new results of the remote switches into the host's reconcile pass `done`."""
         if not self._remotes:
             return done
         with self._lock:
-            news, self._pass_changes = self._pass_changes, []
-        for one in news:
-            pass_changes.changes += one.changes
-            pass_changes.flows += one.flows
-            pass_changes.meters += one.meters
-            for bridge, count in one.flow_mods.items():
+            queued, self._pass_changes = self._pass_changes, []
+        for entry in queued:
+            pass_changes.changes += entry.changes
+            pass_changes.flows += entry.flows
+            pass_changes.meters += entry.meters
+            for bridge, count in entry.flow_mods.items():
                 pass_changes.sent(bridge, count)
-        outcomes, passes, gone = dict(done.outcomes), [], False
+        outcomes, passes, any_removed = dict(done.outcomes), [], False
         for place, remote in self._remotes.items():
             last = remote.loop.snapshot().last_pass
             passes.append(confined(last, remote.declared))
             for name in list(remote.of):
-                found = _outcome(place, remote, name, last)
-                outcomes[name] = both(outcomes.get(name), found)
-                if found.gone and found.verified:
+                outcome = _outcome(place, remote, name, last)
+                outcomes[name] = both(outcomes.get(name), outcome)
+                if outcome.gone and outcome.verified:
                     del remote.of[name], remote.since[name]
-                    gone = True
-        if gone:
+                    any_removed = True
+        if any_removed:
             self._remember()
         if pass_changes.found is not None:
             pass_changes.found = united_ovs(pass_changes.found, passes)
@@ -220,22 +231,22 @@ class RemoteSwitches(Watcher):
             outcomes=outcomes,
             desired=united(done.desired, passes),
             ovs=None if done.ovs is None else united_ovs(done.ovs, passes),
-            changes=sum(len(one.changes) + sum(one.flow_mods.values()) for one in news),
+            changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
         )
 
     def close(self) -> None:
-        """End every loop. What is on the switches stays."""
+        """Stop the loops of all remote switches, and leave the switches configured."""
         self._closing.set()
         for remote in self._each():
             remote.loop.stop()
         for remote in self._each():
             remote.end()
 
-    # -- from any thread -----------------------------------------------------------------------------------
+    # Any thread may call the following methods.
 
     def at(self, bridge: str) -> Loop | None:
-        """The loop of the switch that has this bridge; None where none has."""
-        return next((one.loop for one in self._each() if bridge in one.switch.sessions), None)
+        """Return the loop of the remote switch that contains `bridge`, or None."""
+        return next((remote.loop for remote in self._each() if bridge in remote.switch.sessions), None)
 
     def loops(self) -> list[Loop]:
         """Return the reconcile loops of all remote switches."""
@@ -243,7 +254,10 @@ class RemoteSwitches(Watcher):
 
     @contextmanager
     def reached(self, place: str, switch: RemoteSwitch) -> Iterator[Loop]:
-        """Yield the loop of a switch for queries; one that no topology names yet is connected for as long."""
+        """Yield the reconcile loop of a remote switch, so that the caller can query the switch.
+
+        If no topology uses the switch yet, a temporary connection stays open for the `with` block.
+        """
         remote = self._remotes.get(place)
         if remote is not None:
             yield remote.loop
@@ -257,28 +271,32 @@ class RemoteSwitches(Watcher):
     def _each(self) -> list[_Remote]:
         return list(self._remotes.values())
 
-    # -- inside --------------------------------------------------------------------------------------------
-
     def _wanted(self, intent: Intent) -> dict[str, tuple[RemoteSwitch, dict[str, Stored]]]:
-        """Place -> its switch with the bridges of all topologies, and those topologies."""
+        """Return each remote switch that this host manages, with the topologies that use the switch.
+
+        The result is keyed by switch name. Each switch lists the bridges of all its topologies.
+        """
         self._known = {name: self._look(name, stored) for name, stored in intent.items()}
-        found: dict[str, tuple[RemoteSwitch, dict[str, Stored]]] = {}
+        managed: dict[str, tuple[RemoteSwitch, dict[str, Stored]]] = {}
         for name, (stored, switches) in self._known.items():
             for place, switch in switches.items():
                 if switch.manager == self._host:
-                    before, parts = found.get(place, (switch, {}))
+                    before, parts = managed.get(place, (switch, {}))
                     sessions = {**before.sessions, **switch.sessions}
-                    found[place] = switch._replace(sessions=sessions), {**parts, name: stored}
-        return found
+                    managed[place] = switch._replace(sessions=sessions), {**parts, name: stored}
+        return managed
 
     def _look(self, name: str, stored: Stored) -> tuple[Stored, Mapping[str, RemoteSwitch]]:
-        known = self._known.get(name)
-        if known is not None and same(_places(known[0].topology), _places(stored.topology)):
-            return stored, known[1]
+        cached = self._known.get(name)
+        if cached is not None and same(_places(cached[0].topology), _places(stored.topology)):
+            return stored, cached[1]
         return stored, remote_switches(stored.topology)
 
     def _begin(self, place: str, switch: RemoteSwitch, of: Parts) -> _Remote:
-        """Connect a switch. Its thread starts later, once its part of the intent is known."""
+        """Connect to a remote switch and create the thread for its loop.
+
+        `follow` starts the thread later, when the switch's topologies are known.
+        """
         connections = self._connect(place, switch, of)
         connections.loop.watch(self)
         run, name = partial(self._run, place, connections.loop), f"reconcile-{place}"
@@ -287,25 +305,30 @@ class RemoteSwitches(Watcher):
         return remote
 
     def _turn(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
-        """Wake the switch's loop where its part of the intent has changed."""
+        """Record the topologies that use a switch, and wake the switch's loop if they have changed."""
         names = remote.parts.keys() | parts.keys()
         changed = [name for name in names if remote.parts.get(name) is not parts.get(name)]
         if not changed:
             return
         remote.since |= dict.fromkeys(changed, remote.loop.begun())
         remote.parts = dict(parts)
-        known = dict(remote.of)
+        old_bridges = dict(remote.of)
         remote.of |= {name: _bridges(place, parts[name].topology) for name in changed if name in parts}
-        if known != remote.of:
+        if old_bridges != remote.of:
             self._remember()
         remote.loop.mark()
 
     def _remember(self) -> None:
-        """Store leftovers before any change on a switch."""
-        self._leftovers.write({place: (one.switch, one.of) for place, one in self._remotes.items() if one.of})
+        """Save which topologies have resources on each switch. Call this before changing a switch."""
+        self._leftovers.write(
+            {place: (remote.switch, remote.of) for place, remote in self._remotes.items() if remote.of}
+        )
 
     def _run(self, place: str, loop: Loop) -> None:
-        """Run a switch's loop, and restart it after a defect, which delays only that switch's changes."""
+        """Run the loop of a remote switch, and restart the loop after an unexpected exception.
+
+        Such an exception delays only the changes to this switch.
+        """
         while True:
             try:
                 loop.run()
@@ -318,10 +341,10 @@ class RemoteSwitches(Watcher):
             if self._closing.wait(REST):
                 return
 
-    # -- called by the loops, in their threads --------------------------------------------------------------
+    # The loops of the remote switches call the following methods in their own threads.
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Queue the changes to be joined to the host's pass."""
+        """Queue the changes of a remote switch, so that the host's next pass includes them."""
         if pass_changes.changes or pass_changes.flows or pass_changes.meters or pass_changes.flow_mods:
             with self._lock:
                 self._pass_changes.append(pass_changes)
@@ -338,7 +361,10 @@ def _bridges(place: str, topology: Topology) -> frozenset[Owner]:
 
 
 def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
-    """The outcome of a topology at a switch. gone: it has no part there any more."""
+    """Return the outcome of the topology `name` on a remote switch.
+
+    The outcome's `gone` field is true if the topology no longer uses the switch.
+    """
     stored, bridges = remote.parts.get(name), remote.of[name]
     generation = 0 if stored is None else stored.generation
     if last.number <= remote.since[name] and remote.loop.snapshot().hang is None:
@@ -347,10 +373,10 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     if last.stale:
         failures = dict.fromkeys(bridges, last.stale)
         return Outcome(generation, verified=False, failures=failures, pending={}, gone=stored is None)
-    # Reports of a switch on topologies that have nothing there are ignored.
+    # If the switch's loop has no outcome for the topology, nothing of the topology is left there.
     return last.outcomes.get(name) or Outcome(generation, verified=True, failures={}, pending={}, gone=True)
 
 
 def _places(topology: Topology) -> tuple[object, ...]:
-    """All that `remote_switches` reads."""
+    """Return the fields of a topology on which the result of `remote_switches` depends."""
     return topology.nodes, topology.hosts
