@@ -1,1 +1,1 @@
-"""The semantic checks of a topology, a file for each subject."""
+"""The semantic checks of a topology, with one module for each topic, such as addresses or links."""

@@ -1,4 +1,4 @@
-"""Checks of addresses: MACs, IPs, subnets, routes and MTUs."""
+"""Check the MAC addresses, IP addresses, subnets, routes and MTUs of a topology."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.routing import lone_gateways, routed_subnets
 
 IPV6_MIN_MTU = 1280
-"""RFC 8200 section 5: every link of IPv6 carries 1280 octets."""
+"""The minimum MTU, in bytes, that IPv6 requires of every link (RFC 8200 section 5)."""
 
 AnyInterface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 AnyNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -25,7 +25,11 @@ AnyAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 _SPECIAL = tuple(map(ipaddress.ip_network, ("0.0.0.0/32", "127.0.0.0/8", "224.0.0.0/4", "::/80", "ff00::/8")))
-"""They hold all that `_is_special` finds: in ::/80 also IPv4-mapped addresses, from Python 3.13 on."""
+"""The subnets that cover all unspecified, loopback and multicast addresses.
+
+The subnet ::/80 includes the IPv4-mapped addresses, which Python 3.13 and later can also classify as
+unspecified, loopback or multicast.
+"""
 
 
 @lru_cache(maxsize=4096)
@@ -34,7 +38,10 @@ def _network(text: str) -> AnyNetwork:
 
 
 def _addresses(placed: Placed) -> Iterator[tuple[AnyInterface, Path]]:
-    """Each address of an interface; its number is named only where there are several."""
+    """Yield each IP address of an interface together with the address's path in the document.
+
+    The path ends with a list index only if the interface has several addresses.
+    """
     several = len(placed.interface.ip) > 1
     for number, text in enumerate(placed.interface.ip):
         path = (*placed.path, "ip", number) if several else (*placed.path, "ip")
@@ -47,10 +54,11 @@ def _subnets(subject: Subject, placed: Placed) -> SubnetIndex:
 
 
 def bond_hint(end: str, other: str) -> str:
-    """What to do besides where two interfaces of one machine are to have the same MAC.
+    """Return a hint about bonding for two interfaces that have the same MAC address.
 
-    Linux gives one to all NICs of an active-backup bond, unless fail_over_mac is set ("Bonding Driver
-    Options" in Documentation/networking/bonding.rst).
+    The hint is empty unless both interfaces belong to the same VM or namespace. Linux gives the same MAC
+    address to all NICs of an active-backup bond, unless fail_over_mac is set ("Bonding Driver Options" in
+    Documentation/networking/bonding.rst).
     """
     if split_end(end)[0] != split_end(other)[0]:
         return ""
@@ -74,9 +82,9 @@ def unique_macs(subject: Subject) -> Iterator[Issue]:
 
 
 def interface_addresses(subject: Subject) -> Iterator[Issue]:
-    """Each address is unique in its network, a valid host address, and in a subnet of the network.
+    """Check that each IP address is a valid host address, unique in its network and inside a subnet.
 
-    One check for all of it: parsing an address takes longer than checking it.
+    One function checks all three conditions, because parsing an address takes longer than checking it.
     """
     seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
@@ -89,70 +97,92 @@ def interface_addresses(subject: Subject) -> Iterator[Issue]:
         subnets = _subnets(subject, placed)
         for (address, path), text in zip(_addresses(placed), placed.interface.ip, strict=True):
             ip = address.ip
-            key = (name, text.partition("/")[0])  # the model has one spelling of each
+            # The model normalizes IP addresses, so equal addresses have equal strings.
+            key = (name, text.partition("/")[0])
             if key in seen:
                 message = f"address {ip} is already used by endpoint '{seen[key]}' in network '{key[0]}'"
                 yield Issue(path, message, "choose another address")
             seen.setdefault(key, placed.end)
             if _is_special(ip):
-                what = "multicast" if ip.is_multicast else "loopback" if ip.is_loopback else "unspecified"
+                address_kind = (
+                    "multicast" if ip.is_multicast else "loopback" if ip.is_loopback else "unspecified"
+                )
                 yield Issue(
-                    path, f"an interface cannot use the {what} address {ip}", "choose a unicast address"
+                    path,
+                    f"an interface cannot use the {address_kind} address {ip}",
+                    "choose a unicast address",
                 )
                 continue
-            around = subnets.find(ip)
-            yield from _edge_of_subnet(address, around or address.network, path)
+            containing_subnet = subnets.find(ip)
+            yield from _edge_of_subnet(address, containing_subnet or address.network, path)
             if subnets.subnets and not ip.is_link_local:
-                yield from _outside_subnets(subject, placed, address, path, around)
+                yield from _outside_subnets(subject, placed, address, path, containing_subnet)
 
 
 def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
-    """Whether each is between the first and last address of a usual subnet, and has its prefix length."""
-    usual = _usual_subnets(subnets)
+    """Return whether a fast test proves that all addresses are valid host addresses in the subnets.
+
+    Each address must lie strictly between the first and the last address of a subnet, and must have the
+    prefix length of that subnet. Only the subnets that `_usual_subnets` returns are considered.
+    """
+    ordinary_subnets = _usual_subnets(subnets)
     for text in addresses:
         number, host_bits = as_numbers(text) or (0, 0)
         subnet = 6 if ":" in text else 4, number & ~host_bits, host_bits
-        if subnet not in usual or not 0 < number & host_bits < host_bits:
+        if subnet not in ordinary_subnets or not 0 < number & host_bits < host_bits:
             return False
     return True
 
 
 @lru_cache(maxsize=4096)
 def _usual_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
-    """(version, address, host mask) of each; of none where any overlap, or have special addresses."""
+    """Return each subnet as a tuple of integers: (IP version, network address, host mask).
+
+    Return an empty set if any subnets overlap, or if a subnet overlaps the ranges of unspecified, loopback or
+    multicast addresses.
+    """
     subnets = [_network(text) for text in texts]
     spans = sorted(
-        (one.version, int(one.network_address), int(one.hostmask)) for one in (*subnets, *_SPECIAL)
+        (subnet.version, int(subnet.network_address), int(subnet.hostmask))
+        for subnet in (*subnets, *_SPECIAL)
     )
     if any(a[0] == b[0] and a[1] | a[2] >= b[1] for a, b in pairwise(spans)):
         return frozenset()
-    return frozenset((one.version, int(one.network_address), int(one.hostmask)) for one in subnets)
+    return frozenset(
+        (subnet.version, int(subnet.network_address), int(subnet.hostmask)) for subnet in subnets
+    )
 
 
 def subnets_disjoint(subject: Subject) -> Iterator[Issue]:
-    """Subnets of a tenant do not overlap. Those of two tenants may: their traffic never meets."""
+    """Check that the subnets of each tenant do not overlap.
+
+    Subnets of different tenants may overlap, because tenants are isolated from each other.
+    """
     tenants: dict[tuple[str, int], list[tuple[int, int, str, int]]] = {}
     for name, network in subject.topology.networks.items():
         for number, text in enumerate(network.subnets):
             subnet = _network(text)
             first, last = int(subnet.network_address), int(subnet.broadcast_address)
             tenants.setdefault((network.tenant, subnet.version), []).append((first, -last, name, number))
-    order = {name: at for at, name in enumerate(subject.topology.networks)}
+    order = {name: position for position, name in enumerate(subject.topology.networks)}
     for (tenant, _), subnets in tenants.items():
         widest: tuple[int, int, str, int] | None = None
-        for subnet_ in sorted(subnets):
-            if widest is None or subnet_[0] > -widest[1]:
-                widest = subnet_
+        for span in sorted(subnets):
+            if widest is None or span[0] > -widest[1]:
+                widest = span
                 continue
-            earlier, later = sorted((widest, subnet_), key=lambda s: (order[s[2]], s[3]))
+            earlier, later = sorted((widest, span), key=lambda entry: (order[entry[2]], entry[3]))
             yield _overlap(subject, tenant, earlier[2:], later[2:])
 
 
 def _overlap(subject: Subject, tenant: str, earlier: tuple[str, int], later: tuple[str, int]) -> Issue:
     networks = subject.topology.networks
-    ours, theirs = networks[later[0]].subnets[later[1]], networks[earlier[0]].subnets[earlier[1]]
+    subnet, overlapped = (
+        networks[later[0]].subnets[later[1]],
+        networks[earlier[0]].subnets[earlier[1]],
+    )
     message = (
-        f"subnet {ours} overlaps subnet {theirs} of network '{earlier[0]}', and both subnets belong to "
+        f"subnet {subnet} overlaps subnet {overlapped} of network '{earlier[0]}', and both subnets belong to "
         f"tenant '{tenant}'"
     )
     return Issue(
@@ -167,10 +197,10 @@ def subnets_usable(subject: Subject) -> Iterator[Issue]:
         for number, text in enumerate(network.subnets):
             subnet = _network(text)
             if subnet.is_multicast or subnet.is_loopback:
-                what = "multicast" if subnet.is_multicast else "loopback"
+                address_kind = "multicast" if subnet.is_multicast else "loopback"
                 yield Issue(
                     ("networks", name, "subnets", number),
-                    f"subnet {text} is in the {what} address range",
+                    f"subnet {text} is in the {address_kind} address range",
                     "choose a unicast subnet",
                 )
 
@@ -180,7 +210,11 @@ def _is_special(ip: AnyAddress) -> bool:
 
 
 def _edge_of_subnet(address: AnyInterface, subnet: AnyNetwork, path: Path) -> Iterator[Issue]:
-    """RFC 1122 3.2.1.3; RFC 3021 (a /31 has neither); RFC 4291 2.6.1 (the subnet-router anycast address)."""
+    """Report an address that is the network address or the IPv4 broadcast address of its subnet.
+
+    RFC 1122 section 3.2.1.3 reserves both addresses in IPv4, but a /31 subnet is exempt (RFC 3021). In IPv6,
+    the first address is the subnet-router anycast address (RFC 4291 section 2.6.1).
+    """
     if subnet.prefixlen >= subnet.max_prefixlen - 1:
         return
     if address.ip == subnet.network_address:
@@ -194,7 +228,11 @@ def _edge_of_subnet(address: AnyInterface, subnet: AnyNetwork, path: Path) -> It
 def _outside_subnets(
     subject: Subject, placed: Placed, address: AnyInterface, path: Path, around: AnyNetwork | None
 ) -> Iterator[Issue]:
-    """Where a network declares subnets, its interfaces have addresses of them (or link-local ones)."""
+    """Report an address that is outside its network's subnets or has an unsuitable prefix length.
+
+    `around` is the subnet that contains the address, or None. The caller skips link-local addresses and
+    networks without subnets.
+    """
     if around is None:
         listed = list_some(_subnets(subject, placed).subnets)
         message = f"address {address.ip} is outside the subnets of network '{placed.interface.network}'"
@@ -215,7 +253,11 @@ def _outside_subnets(
 
 
 def _is_cut_off(subject: Subject, placed: Placed, subnet: AnyNetwork) -> bool:
-    """Whether a namespace's /32 or /128 has no other on-link address, in a subnet without a gateway."""
+    """Return whether a namespace's interface cannot reach any other address in the subnet.
+
+    The interface is cut off if the subnet has no gateway, and the interface has only /32 or /128 addresses in
+    the subnet's IP version.
+    """
     network = subject.network(placed.interface.network)
     return (
         isinstance(placed.node, Namespace)
@@ -241,9 +283,18 @@ def routes(subject: Subject) -> Iterator[Issue]:
 
 
 def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterator[Issue]:
-    """gateways: those that are on-link at an interface without being in its subnet."""
-    own = [ipaddress.ip_interface(text) for interface in node.interfaces.values() for text in interface.ip]
-    own_addresses, on_link = {address.ip for address in own}, SubnetIndex(address.network for address in own)
+    """Check that the routes of a namespace have unique destinations and usable next hops.
+
+    `gateways` contains the gateways that are directly reachable although they are outside the prefixes of the
+    namespace's addresses.
+    """
+    addresses = [
+        ipaddress.ip_interface(text) for interface in node.interfaces.values() for text in interface.ip
+    ]
+    own_addresses, on_link = (
+        {address.ip for address in addresses},
+        SubnetIndex(address.network for address in addresses),
+    )
     seen: set[str] = set()
     for number, route in enumerate(node.routes):
         path: Path = ("nodes", name, "routes", number)
@@ -282,21 +333,21 @@ def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterato
             yield Issue(
                 (*path, "via"),
                 f"next hop {route.via} is not in the subnet of any interface of namespace '{name}'",
-                _reachable(own, via.version),
+                _reachable(addresses, via.version),
             )
 
 
 def _reachable(own: list[AnyInterface], version: int) -> str:
-    reached = [address.network for address in own if address.version == version]
+    subnets = [address.network for address in own if address.version == version]
     return (
-        f"choose a next hop in one of these subnets: {list_some(reached)}"
-        if reached
+        f"choose a next hop in one of these subnets: {list_some(subnets)}"
+        if subnets
         else f"first add an IPv{version} address to an interface of the namespace"
     )
 
 
 def mtus(subject: Subject) -> Iterator[Issue]:
-    fitting = network_mtus(subject.topology) if not subject.lacks("hosts") else {}
+    path_mtus = network_mtus(subject.topology) if not subject.lacks("hosts") else {}
     for placed in subject.interfaces:
         name, mtu = placed.interface.network, placed.interface.mtu
         network = subject.network(name)
@@ -310,13 +361,13 @@ def mtus(subject: Subject) -> Iterator[Issue]:
                 message,
                 f"set the interface's 'mtu' to at most {network.mtu}, or raise the network's 'mtu'",
             )
-        elif mtu > (most := fitting.get(name, mtu)):
+        elif mtu > (path_mtu := path_mtus.get(name, mtu)):
             message = (
                 f"MTU {mtu} is too large for the tunnels between the hosts, which carry packets of at most "
-                f"{most} bytes"
+                f"{path_mtu} bytes"
             )
             yield Issue(path, message, "remove 'mtu' from the interface, or raise the 'mtu' of the hosts")
-        elif mtu < min(network.mtu, most):
+        elif mtu < min(network.mtu, path_mtu):
             message = (
                 f"MTU {mtu} is smaller than the MTU of network '{name}', which is {network.mtu}, so larger "
                 "frames to this interface are lost"
@@ -325,7 +376,10 @@ def mtus(subject: Subject) -> Iterator[Issue]:
 
 
 def ipv6_mtus(subject: Subject) -> Iterator[Issue]:
-    """Below an MTU of 1280 the kernel turns IPv6 off on the device, and its addresses vanish."""
+    """Check that networks and interfaces with IPv6 addresses have an MTU of at least 1280.
+
+    With a smaller MTU, the kernel disables IPv6 on the device and removes the device's IPv6 addresses.
+    """
     for name, network in subject.topology.networks.items():
         if network.mtu < IPV6_MIN_MTU and any(":" in subnet for subnet in network.subnets):
             message = f"MTU {network.mtu} is too small for the IPv6 subnets of this network"

@@ -1,4 +1,4 @@
-"""Checks of `ip: auto`, and of the addresses that it may choose."""
+"""Check automatic address assignment (`ip: auto`) and the ranges from which addresses are assigned."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import router_of
 
 
 def ranges(subject: Subject) -> Iterator[Issue]:
-    """What a network reserves or chooses from is in its subnets."""
+    """Check that the addresses under a network's keys `range` and `reserved` are in its subnets."""
     for name, network in subject.topology.networks.items():
         for key, texts in (("range", network.range), ("reserved", network.reserved)):
             for text in texts:
@@ -29,7 +29,7 @@ def ranges(subject: Subject) -> Iterator[Issue]:
 
 
 def choosable(subject: Subject) -> Iterator[Issue]:
-    """There is a subnet to choose from."""
+    """Check that each interface with `ip: auto` is in a network that has a subnet."""
     for placed in subject.interfaces:
         network = subject.network(placed.interface.network)
         if placed.interface.chosen is not None and network is not None and not network.subnets:
@@ -42,9 +42,10 @@ def choosable(subject: Subject) -> Iterator[Issue]:
 
 
 def physical_networks(topology: Topology) -> set[str]:
-    """Return the networks that probably contain machines which the topology does not declare.
+    """Return the networks that probably contain physical devices which the topology does not declare.
 
-    A tagged VLAN whose gateway is a router of the topology is assumed to connect only the hosts.
+    A tagged VLAN is left out if its gateway is a router of the topology. Such a VLAN is assumed to connect
+    only the hosts.
     """
     names, routed = set[str](), router_of(topology)
     for node in topology.nodes.values():
@@ -56,13 +57,16 @@ def physical_networks(topology: Topology) -> set[str]:
 
 
 def clear_of_machines(subject: Subject) -> Iterator[Issue]:
-    """Warn if IPv4 addresses are chosen from the whole subnet of a physical LAN."""
+    """Warn if automatic IPv4 addresses may collide with the addresses of devices on a physical LAN.
+
+    The warning applies to each subnet in which neither `range` nor `reserved` limits the assignment.
+    """
     physical = physical_networks(subject.topology)
-    choosing = {
+    automatic_networks = {
         placed.interface.network for placed in subject.interfaces if placed.interface.chosen is not None
     }
     for name, network in subject.topology.networks.items():
-        if name not in physical or (network.libvirt is None and name not in choosing):
+        if name not in physical or (network.libvirt is None and name not in automatic_networks):
             continue
         limits = SpanSet(map(Span.of, (*network.range, *network.reserved)))
         unlimited = [
@@ -79,20 +83,26 @@ def clear_of_machines(subject: Subject) -> Iterator[Issue]:
 
 
 def taken_over(topology: Topology, known: Topology) -> Iterator[Issue]:
-    """No address is declared that was chosen for another interface, unless the network reserves it by now."""
-    chosen = {
-        (one.network, bare(text)): end for end, one in known.endpoints().items() for text in one.chosen or ()
+    """Report each declared address that is already assigned automatically to another interface.
+
+    `known` is the stored version of the topology. An address is accepted if the network now lists it under
+    `reserved`, because the other interface then gets a new address.
+    """
+    holders = {
+        (interface.network, bare(text)): end
+        for end, interface in known.endpoints().items()
+        for text in interface.chosen or ()
     }
-    networks = topology.networks.items() if chosen else ()
+    networks = topology.networks.items() if holders else ()
     reserved = {name: SpanSet(map(Span.of, network.reserved)) for name, network in networks}
-    for end, interface in topology.endpoints().items() if chosen else ():
+    for end, interface in topology.endpoints().items() if holders else ():
         for text in interface.declared_ip:
-            holder = chosen.get((interface.network, bare(text)), end)
-            there = topology.interface(holder)
+            holder = holders.get((interface.network, bare(text)), end)
+            holder_interface = topology.interface(holder)
             if (
                 holder == end
-                or there is None
-                or there.chosen is None
+                or holder_interface is None
+                or holder_interface.chosen is None
                 or reserved.get(interface.network, SpanSet(())).overlapping(Span.of(bare(text)))
             ):
                 continue

@@ -12,10 +12,16 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import Finding
 
 Check = Callable[[Subject], Iterator[Issue]]
-"""A pure function that yields errors and warnings. The topology may be invalid in other ways, too."""
+"""The type of a check: a function without side effects that yields errors and warnings.
+
+A check must not assume that the topology has passed the other checks.
+"""
 
 FindNotes = Callable[[Topology, Mapping[str, str]], Iterator[Finding]]
-"""A pure function that receives a valid topology and the source lines of its entities, and yields notes."""
+"""The type of a function that yields informational notes about a valid topology.
+
+The function receives the topology and the source lines of its entities, and must have no side effects.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,10 +44,14 @@ class CheckHooks(Hooks):
     """
 
     tightened: tuple[Check, ...] = ()
-    """Layout checks for values that an earlier release accepted.
+    """Checks that reject values which an earlier release accepted.
 
-    If a stored topology already has such a value, the daemon only warns. Rollbacks therefore keep working.
+    These checks must not read ACLs or groups. If a stored topology already has such a value, the daemon only
+    warns, so that rollbacks keep working.
     """
 
     notes: tuple[FindNotes, ...] = ()
-    """Searches for declarations that have no effect. Only `vswitchctl validate` and its routes run them."""
+    """Functions that find declarations which have no effect, such as an unused ACL.
+
+    Only `vswitchctl validate` and the corresponding API routes call these functions.
+    """

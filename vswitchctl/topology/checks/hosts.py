@@ -1,4 +1,4 @@
-"""Checks of hosts: every node is on one, and links between hosts are tunnels that can work."""
+"""Check that every node is assigned to a host, and that the links between hosts are valid tunnels."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ def hosts_exist(subject: Subject) -> Iterator[Issue]:
 def nodes_placed(subject: Subject) -> Iterator[Issue]:
     if not subject.topology.hosts or subject.lacks("hosts") or subject.lacks("links"):
         return
-    placed = placement(subject.topology)
+    node_hosts = placement(subject.topology)
     hosts = ", ".join(subject.topology.hosts)
     for name, node in subject.topology.nodes.items():
-        if name in placed or isinstance(node, Spanning):
+        if name in node_hosts or isinstance(node, Spanning):
             continue
         if isinstance(node, Bridge):
             yield Issue(
@@ -45,38 +45,38 @@ def nodes_placed(subject: Subject) -> Iterator[Issue]:
 
 
 def links_between_hosts(subject: Subject) -> Iterator[Issue]:
-    placed = placement(subject.topology)
+    node_hosts = placement(subject.topology)
     for wired in subject.wired:
-        meshed = [node for _, node, _ in wired.nodes if isinstance(node, Overlay)]
-        if meshed:
+        overlays = [node for _, node, _ in wired.nodes if isinstance(node, Overlay)]
+        if overlays:
             yield from _to_overlay(wired)
             continue
-        a, b = (placed.get(split_end(end)[0]) for end in wired.link.ends)
-        if a is None or b is None:
+        host_a, host_b = (node_hosts.get(split_end(end)[0]) for end in wired.link.ends)
+        if host_a is None or host_b is None:
             continue
-        yield from _apart(wired, a, b) if a != b else _together(wired)
+        yield from _apart(wired, host_a, host_b) if host_a != host_b else _together(wired)
 
 
 def _to_overlay(wired: WiredLink) -> Iterator[Issue]:
-    for end, node, other in wired.nodes:
+    for end, node, peer in wired.nodes:
         if not isinstance(node, Bridge | Overlay):
             message = (
-                f"overlay '{other}' can connect only Open vSwitch bridges, and '{end}' is not an Open "
+                f"overlay '{peer}' can connect only Open vSwitch bridges, and '{end}' is not an Open "
                 "vSwitch bridge"
             )
             yield Issue(
-                wired.path, message, f"link '{end}' to a bridge, and link that bridge to overlay '{other}'"
+                wired.path, message, f"link '{end}' to a bridge, and link that bridge to overlay '{peer}'"
             )
             return
     if isinstance(wired.a, Overlay) and isinstance(wired.b, Overlay):
         yield Issue(wired.path, "two overlays cannot be linked directly", "link both overlays to a bridge")
     elif wired.link.kind != "auto" or wired.link.port is not None:
-        what = "kind" if wired.link.kind != "auto" else "port"
+        key = "kind" if wired.link.kind != "auto" else "port"
         remedy = "remove the key from the link, and set 'encapsulation' or 'port' on the overlay instead"
         yield Issue(
-            (*wired.path, what),
+            (*wired.path, key),
             (
-                f"a link to an overlay cannot have the key '{what}', because the overlay defines the tunnel "
+                f"a link to an overlay cannot have the key '{key}', because the overlay defines the tunnel "
                 "settings"
             ),
             remedy,
@@ -112,28 +112,33 @@ def _together(wired: WiredLink) -> Iterator[Issue]:
 
 
 def tunnels_apart(subject: Subject) -> Iterator[Issue]:
-    """Open vSwitch tells tunnels apart by kind, port and remote address; two bridges share one at most."""
+    """Check that the tunnels of a topology do not conflict with each other.
+
+    Open vSwitch identifies a tunnel by its type, UDP port and remote address. Two bridges of one host
+    therefore cannot use the same type and port. An overlay can have only one bridge on each host, and only
+    one tunnel can connect a pair of bridges.
+    """
     topology = subject.topology
-    placed = placement(topology)
+    node_hosts = placement(topology)
     bridges: dict[tuple[str, str, int], str] = {}
     members: dict[tuple[str, str], str] = {}
     for end in tunnel_ends(topology):
-        host = placed.get(end.bridge)
+        host = node_hosts.get(end.bridge)
         if host is None:
             continue
         path: Path = ("links", end.link)
-        other = members.setdefault((end.mesh, host), end.bridge) if end.mesh else end.bridge
-        if other != end.bridge:
+        occupant = members.setdefault((end.mesh, host), end.bridge) if end.mesh else end.bridge
+        if occupant != end.bridge:
             message = (
-                f"overlay '{end.mesh}' is already linked to bridge '{other}' on host '{host}', and an "
+                f"overlay '{end.mesh}' is already linked to bridge '{occupant}' on host '{host}', and an "
                 "overlay can have only one bridge on each host"
             )
-            yield Issue(path, message, f"link bridge '{end.bridge}' to bridge '{other}' instead")
+            yield Issue(path, message, f"link bridge '{end.bridge}' to bridge '{occupant}' instead")
             continue
-        other = bridges.setdefault((host, end.kind, end.port), end.bridge)
-        if other != end.bridge:
+        occupant = bridges.setdefault((host, end.kind, end.port), end.bridge)
+        if occupant != end.bridge:
             message = (
-                f"bridge '{other}' on host '{host}' already uses UDP port {end.port} for its {end.kind} "
+                f"bridge '{occupant}' on host '{host}' already uses UDP port {end.port} for its {end.kind} "
                 "tunnels"
             )
             where = f"overlay '{end.mesh}'" if end.mesh else "this link"
@@ -155,16 +160,16 @@ def _joined_twice(subject: Subject) -> Iterator[Issue]:
 
 
 def addresses(subject: Subject) -> Iterator[Issue]:
-    """Hosts with tunnels have an address each, all of one IP version."""
+    """Check that the hosts with tunnels have unique addresses of the same IP version."""
     topology = subject.topology
-    placed = placement(topology)
-    tunnelled = {placed[end.bridge] for end in tunnel_ends(topology) if end.bridge in placed}
+    node_hosts = placement(topology)
+    tunnel_hosts = {node_hosts[end.bridge] for end in tunnel_ends(topology) if end.bridge in node_hosts}
     seen: dict[str, str] = {}
     versions: dict[int, str] = {}
     for name, host in topology.hosts.items():
         path: Path = ("hosts", name)
         if host.address is None:
-            if name in tunnelled or host.underlay is not None:
+            if name in tunnel_hosts or host.underlay is not None:
                 yield Issue(
                     path, f"host '{name}' needs an IP address for its tunnels", "add 'address:' to the host"
                 )
@@ -175,7 +180,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
             yield Issue((*path, "address"), message, "give each host a different address")
         seen.setdefault(str(address), name)
         versions.setdefault(address.version, name)
-        if len(versions) > 1 and name in tunnelled:
+        if len(versions) > 1 and name in tunnel_hosts:
             message = "a tunnel cannot connect a host with an IPv4 address to a host with an IPv6 address"
             yield Issue((*path, "address"), message, "use the same IP version for the addresses of all hosts")
             return

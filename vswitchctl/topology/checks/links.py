@@ -1,4 +1,8 @@
-"""Checks of links: both ends exist, the kind is possible, and nothing is joined twice or not at all."""
+"""Check the links of a topology.
+
+Both ends of a link must exist, and the link's kind must suit the two nodes. The checks also report duplicate
+links and missing links.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,8 @@ from vswitchctl.topology.nearest import list_some
 
 def ends_exist(subject: Subject) -> Iterator[Issue]:
     for number, link in enumerate(subject.topology.links):
-        for at, end in enumerate(link.ends):
-            yield from _end(subject, end, ("links", number, "ends", at))
+        for position, end in enumerate(link.ends):
+            yield from _end(subject, end, ("links", number, "ends", position))
 
 
 def _end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
@@ -81,7 +85,7 @@ def kinds_possible(subject: Subject) -> Iterator[Issue]:
 def _possible(wired: WiredLink) -> Iterator[Issue]:
     a, b = wired.a, wired.b
     if wired.link.kind == "vlan":
-        return  # see `checks/vlan_interfaces.py`
+        return  # `checks/vlan_interfaces.py` checks the links of VLAN interfaces.
     first, second = wired.link.ends
     if first == second:
         yield Issue(wired.path, f"cannot link '{first}' to itself", "link two different nodes")
@@ -100,10 +104,10 @@ def _possible(wired: WiredLink) -> Iterator[Issue]:
 
 
 def _uplink(wired: WiredLink) -> Iterator[Issue]:
-    for end, node, other in wired.nodes:
+    for end, node, peer in wired.nodes:
         partner = wired.b if node is wired.a else wired.a
         if isinstance(node, Uplink) and not isinstance(partner, Bridge):
-            message = f"uplink '{end}' is linked to '{other}', which is not an Open vSwitch bridge"
+            message = f"uplink '{end}' is linked to '{peer}', which is not an Open vSwitch bridge"
             yield Issue(wired.path, message, "link the uplink to a node with 'kind: bridge'")
             return
     if wired.link.kind != "auto":
@@ -115,7 +119,7 @@ def _uplink(wired: WiredLink) -> Iterator[Issue]:
 
 
 def _vm(wired: WiredLink) -> Iterator[Issue]:
-    """libvirt makes the TAP."""
+    """Check that a link to a VM sets no `kind`, because a VM always uses a TAP device from libvirt."""
     if wired.link.kind != "auto":
         message = (
             f"a link to a VM cannot have 'kind: {wired.link.kind}', because a VM is connected through its "
@@ -143,7 +147,7 @@ def _patch(wired: WiredLink) -> Iterator[Issue]:
 
 
 def no_duplicates(subject: Subject) -> Iterator[Issue]:
-    """A link is identified by its ends, so there is one between two ends."""
+    """Report duplicate links. Two links are duplicates if they connect the same pair of ends."""
     seen: set[str] = set()
     for wired in subject.wired:
         name = link_name(wired.link)
@@ -159,7 +163,10 @@ def no_duplicates(subject: Subject) -> Iterator[Issue]:
 
 
 def endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
-    """An interface is one end of one veth pair, an uplink one port of one bridge."""
+    """Check that no interface and no uplink has more than one link.
+
+    An interface belongs to a single veth pair, and an uplink is a port of a single bridge.
+    """
     count: Counter[str] = Counter()
     bridges: dict[str, str] = {}
     names: set[str] = set()
@@ -167,8 +174,8 @@ def endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
         if link_name(wired.link) in names:
             continue
         names.add(link_name(wired.link))
-        for end, node, other in wired.nodes:
-            if not isinstance(node, EndpointNode | Uplink) or other == end:
+        for end, node, peer in wired.nodes:
+            if not isinstance(node, EndpointNode | Uplink) or peer == end:
                 continue
             count[end] += 1
             if count[end] > 1:
@@ -186,22 +193,22 @@ def endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
                     )
                     remedy = "remove this link, or add another interface for the link"
                 yield Issue(wired.path, message, remedy)
-            bridges.setdefault(end, other)
+            bridges.setdefault(end, peer)
 
 
 def everything_linked(subject: Subject) -> Iterator[Issue]:
     if subject.lacks("links"):
         return
-    named = {end for link in subject.topology.links for end in link.ends}
+    linked_ends = {end for link in subject.topology.links for end in link.ends}
     for placed in subject.interfaces:
-        if placed.end not in named:
+        if placed.end not in linked_ends:
             message = f"interface '{placed.end}' is not linked to a bridge"
-            of_nic = isinstance(placed.node, Vm) and tag_of(placed.end)
-            end = carrier_of(placed.end) if of_nic else placed.end
+            is_vm_vlan = isinstance(placed.node, Vm) and tag_of(placed.end)
+            end = carrier_of(placed.end) if is_vm_vlan else placed.end
             remedy = f"add 'bridge: BRIDGE' to the interface, or add a link: {{ends: [\"{end}\", BRIDGE]}}"
             yield Issue(placed.path, message, remedy, "warning")
     for name, node in subject.topology.nodes.items():
-        if isinstance(node, Uplink) and name not in named:
+        if isinstance(node, Uplink) and name not in linked_ends:
             message = f"uplink '{name}' is not linked to a bridge"
             yield Issue(
                 ("nodes", name),
@@ -211,14 +218,17 @@ def everything_linked(subject: Subject) -> Iterator[Issue]:
 
 
 def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
-    """A Linux bridge handles no VLAN tags: it is one network, and so is all that is linked to it."""
+    """Check that the endpoints and Linux bridges that are linked to a Linux bridge share its network.
+
+    A Linux bridge of a topology does not handle VLAN tags, so it can carry only one network.
+    """
     for wired in subject.wired:
-        for end, node, other in wired.nodes:
+        for end, node, peer in wired.nodes:
             partner = wired.b if node is wired.a else wired.a
             if not isinstance(node, LinuxBridge):
                 continue
             if isinstance(partner, EndpointNode):
-                interface = subject.topology.interface(other)
+                interface = subject.topology.interface(peer)
                 network = interface.network if interface else node.network
             elif isinstance(partner, LinuxBridge):
                 network = partner.network
@@ -227,7 +237,7 @@ def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
             if network != node.network:
                 message = (
                     f"Linux bridge '{end}' carries only network '{node.network}', so it cannot be linked to "
-                    f"'{other}', which is in a different network ('{network}')"
+                    f"'{peer}', which is in a different network ('{network}')"
                 )
                 yield Issue(
                     wired.path,
@@ -238,19 +248,24 @@ def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
 
 
 def linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
-    """Linux bridges run without STP here, so a loop of them alone would be an endless broadcast storm."""
-    between = [one for one in subject.wired if type(one.a) is LinuxBridge and type(one.b) is LinuxBridge]
-    if not between:
+    """Report loops that consist only of Linux bridges.
+
+    vswitchctl runs Linux bridges without STP, so such a loop would cause an endless broadcast storm.
+    """
+    linux_links = [
+        wired for wired in subject.wired if type(wired.a) is LinuxBridge and type(wired.b) is LinuxBridge
+    ]
+    if not linux_links:
         return
     import networkx as nx
 
-    joined: nx.Graph = nx.Graph()
-    for wired in between:
+    graph: nx.Graph = nx.Graph()
+    for wired in linux_links:
         a, b = wired.link.ends
-        if a == b or joined.has_edge(a, b):
+        if a == b or graph.has_edge(a, b):
             continue
-        if a in joined and b in joined and nx.has_path(joined, a, b):
-            ring = ", ".join(f"'{name}'" for name in nx.shortest_path(joined, a, b))
+        if a in graph and b in graph and nx.has_path(graph, a, b):
+            ring = ", ".join(f"'{name}'" for name in nx.shortest_path(graph, a, b))
             message = (
                 f"the Linux bridges {ring} form a loop, and the loop contains no Open vSwitch bridge that "
                 "could block it"
@@ -259,11 +274,11 @@ def linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
                 wired.path, message, "remove this link, or change one of the Linux bridges to 'kind: bridge'"
             )
         else:
-            joined.add_edge(a, b)
+            graph.add_edge(a, b)
 
 
 def networks_whole(subject: Subject) -> Iterator[Issue]:
-    """Warn of networks with endpoints that have no path between them."""
+    """Warn about each network in which some endpoints have no path to each other."""
     if subject.lacks("links") or subject.lacks("nodes") or subject.lacks("networks"):
         return
     for name in subject.topology.networks:

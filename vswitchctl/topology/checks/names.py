@@ -1,4 +1,4 @@
-"""Checks of names: whether they are valid as device names, namespaces or lines of text."""
+"""Check that the device names in a topology are valid, and that the descriptions are printable."""
 
 from __future__ import annotations
 
@@ -26,14 +26,23 @@ RESERVED: Final = {
     "ovs-netdev": "Open vSwitch reserves this device name for its own datapath device",
 }
 _OVS_TUNNELS: Final = ("vxlan_sys_", "genev_sys_", "gre_sys", "erspan_sys", "geneve_sys_")
-"""Devices that Open vSwitch makes for its tunnels: lib/dpif-netlink-rtnl.c, lib/netdev-vport.c."""
+"""The name prefixes of the devices that Open vSwitch creates for its tunnels.
+
+See lib/dpif-netlink-rtnl.c and lib/netdev-vport.c in the Open vSwitch sources.
+"""
 
 _UNPRINTABLE = "[^\t\n\x20-\x7e\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]"
-"""`re` compiles it when it is first searched for, which takes it some milliseconds."""
+"""A regular expression that matches unprintable characters.
+
+Compiling the expression takes some milliseconds, so it is compiled on first use instead of at import.
+"""
 
 
 def device_problem(name: str) -> tuple[str, str] | None:
-    """Why the kernel (net/core/dev.c: dev_valid_name) or Open vSwitch refuses such a device, and a remedy."""
+    """Return an error message and a remedy for an invalid device name, or None for a valid name.
+
+    A name is invalid if the kernel (dev_valid_name in net/core/dev.c) or Open vSwitch would refuse it.
+    """
     if len(name) > IFNAME_MAX:
         return (
             f"device name {shown(name)} has {len(name)} characters, but the limit is {IFNAME_MAX}",
@@ -52,7 +61,7 @@ def device_problem(name: str) -> tuple[str, str] | None:
 
 
 def device_names(subject: Subject) -> Iterator[Issue]:
-    """Bridges and uplinks are devices of the host; interfaces are devices of their namespace."""
+    """Check the device names of bridges, uplinks, underlay devices and namespace interfaces."""
     for name, node in subject.topology.nodes.items():
         problem = None
         path: Path = ("nodes", name)
@@ -69,34 +78,34 @@ def device_names(subject: Subject) -> Iterator[Issue]:
             yield Issue(("hosts", name, "underlay"), *problem)
     for placed in subject.interfaces:
         if isinstance(placed.node, Vm):
-            continue  # named by its MAC address, which is no device
+            continue  # The name of a VM's interface is a MAC address, not a device name.
         problem = device_problem(str(placed.path[-1]))
         if problem:
             yield Issue(placed.path, *problem)
 
 
 def uplink_devices(subject: Subject) -> Iterator[Issue]:
-    """A device is one uplink at most, and is not a bridge of the topology on the same host."""
+    """Check that each uplink device is used only once on its host, and is not a bridge of the topology."""
     seen: dict[tuple[str | None, str], str] = {}
-    placed = placement(subject.topology)
+    node_hosts = placement(subject.topology)
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink):
             continue
         path = ("nodes", name, "interface")
         for device in node.interfaces:
-            at = placed.get(name), device
-            if seen.get(at) == name:
+            host_device = node_hosts.get(name), device
+            if seen.get(host_device) == name:
                 yield Issue(
                     path, f"interface {shown(device)} is listed twice", "list each interface only once"
                 )
-            elif at in seen:
-                message = f"device {shown(device)} is already used by uplink '{seen[at]}'"
+            elif host_device in seen:
+                message = f"device {shown(device)} is already used by uplink '{seen[host_device]}'"
                 yield Issue(
                     path,
                     message,
                     "declare only one uplink for the device, and use 'trunk' to carry several networks",
                 )
-            elif placed.get(device) == at[0] and isinstance(
+            elif node_hosts.get(device) == host_device[0] and isinstance(
                 subject.topology.nodes.get(device), Bridge | LinuxBridge
             ):
                 yield Issue(
@@ -104,11 +113,14 @@ def uplink_devices(subject: Subject) -> Iterator[Issue]:
                     f"device {shown(device)} is a bridge of this topology, so an uplink cannot use it",
                     "specify a network interface of the host",
                 )
-            seen.setdefault(at, name)
+            seen.setdefault(host_device, name)
 
 
 def descriptions(subject: Subject) -> Iterator[Issue]:
-    """No control characters: they would reach terminals, and no XML can carry them."""
+    """Check that descriptions contain no control characters.
+
+    Control characters would be printed to the user's terminal, and XML cannot represent them.
+    """
     topology = subject.topology
     described: list[tuple[Path, str]] = [((), topology.description)]
     for section in ("hosts", "tenants", "networks", "nodes", "qos", "routers"):
@@ -120,11 +132,13 @@ def descriptions(subject: Subject) -> Iterator[Issue]:
     for name, node in topology.nodes.items():
         if isinstance(node, Namespace):
             described += [
-                (("nodes", name, "routes", n), route.description) for n, route in enumerate(node.routes)
+                (("nodes", name, "routes", number), route.description)
+                for number, route in enumerate(node.routes)
             ]
     for name, router in topology.routers.items():
         described += [
-            (("routers", name, "routes", n), route.description) for n, route in enumerate(router.routes)
+            (("routers", name, "routes", number), route.description)
+            for number, route in enumerate(router.routes)
         ]
     if topology.expect is not None:
         described.append((("expect",), topology.expect.description))
@@ -146,9 +160,9 @@ def policy_descriptions(subject: Subject) -> Iterator[Issue]:
 
 def _unprintable(described: Iterable[tuple[Path, str]]) -> Iterator[Issue]:
     for path, text in described:
-        found = re.search(_UNPRINTABLE, text)
-        if found:
-            code = f"U+{ord(found.group()):04X}"
+        match = re.search(_UNPRINTABLE, text)
+        if match:
+            code = f"U+{ord(match.group()):04X}"
             yield Issue(
                 (*path, "description"),
                 f"the description contains the control character {code}",

@@ -1,4 +1,4 @@
-"""Checks of references between tenants, networks, nodes and expectations, and of rate profiles."""
+"""Check the references to tenants, networks and endpoints, and check that VLAN tags are unique."""
 
 from __future__ import annotations
 
@@ -34,13 +34,16 @@ def networks_exist(subject: Subject) -> Iterator[Issue]:
 
 
 def _as_its_lan(subject: Subject, node: Uplink | Lan) -> bool:
-    """Whether an uplink carries what its LAN says, where an error in it is reported once."""
+    """Return whether the node is an uplink with the same `network` and `trunk` as its LAN node.
+
+    An error in these keys is then reported only for the LAN, not again for each uplink.
+    """
     lan = subject.topology.nodes.get(node.lan or "") if isinstance(node, Uplink) else None
     return isinstance(lan, Lan) and (lan.network, lan.trunk) == (node.network, node.trunk)
 
 
 def tenants_match(subject: Subject) -> Iterator[Issue]:
-    """A namespace is in networks of its own tenant only: that isolates tenants."""
+    """Check that each namespace and VM uses only its own tenant's networks, so that tenants stay isolated."""
     for placed in subject.interfaces:
         network = subject.network(placed.interface.network)
         tenants = subject.topology.tenants
@@ -58,14 +61,19 @@ def tenants_match(subject: Subject) -> Iterator[Issue]:
 
 
 def _own_networks_remedy(subject: Subject, tenant: str) -> str:
-    own = [name for name, network in subject.topology.networks.items() if network.tenant == tenant]
-    if own:
-        return f"use a network of tenant '{tenant}': {list_some(own)}"
+    tenant_networks = [
+        name for name, network in subject.topology.networks.items() if network.tenant == tenant
+    ]
+    if tenant_networks:
+        return f"use a network of tenant '{tenant}': {list_some(tenant_networks)}"
     return f"use a network of tenant '{tenant}'"
 
 
 def vlan_tags(subject: Subject) -> Iterator[Issue]:
-    """VLAN tags are unique: on links between bridges they alone tell networks apart."""
+    """Check that each network can have a unique VLAN tag.
+
+    On a link between bridges, only the VLAN tag identifies the network of a frame.
+    """
     seen: dict[int, str] = {}
     networks = subject.topology.networks
     for name, network in networks.items():
@@ -88,7 +96,7 @@ def vlan_tags(subject: Subject) -> Iterator[Issue]:
 
 
 def uplink_networks(subject: Subject) -> Iterator[Issue]:
-    """An uplink is untagged in one network, or tagged in several."""
+    """Check that each uplink carries either one untagged network or a trunk with unique VLAN tags."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink):
             continue
@@ -111,7 +119,7 @@ def uplink_networks(subject: Subject) -> Iterator[Issue]:
 
 
 def expectations(subject: Subject) -> Iterator[Issue]:
-    """Every expected endpoint exists and is in one group."""
+    """Check that each endpoint under `expect.reachable` exists and is listed in only one group."""
     expect = subject.topology.expect
     if expect is None:
         return
@@ -124,8 +132,8 @@ def expectations(subject: Subject) -> Iterator[Issue]:
                 "this group under 'expect.reachable' lists no endpoints",
                 "add endpoints to the group, or remove the group",
             )
-        for at, end in enumerate(group):
-            yield from _expected_end(subject, end, (*path, at))
+        for position, end in enumerate(group):
+            yield from _expected_end(subject, end, (*path, position))
             if end in seen:
                 message = (
                     f"endpoint {shown(end)} is listed twice in this group"
@@ -140,7 +148,7 @@ def expectations(subject: Subject) -> Iterator[Issue]:
                     if seen[end] == number
                     else "merge the two groups if all of their endpoints should reach each other"
                 )
-                yield Issue((*path, at), message, remedy)
+                yield Issue((*path, position), message, remedy)
             seen.setdefault(end, number)
         yield from _one_network(subject, group, path)
 
@@ -165,7 +173,7 @@ def _expected_end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
 
 
 def _one_network(subject: Subject, group: tuple[str, ...], path: Path) -> Iterator[Issue]:
-    """Expected endpoints are in one network, or in networks of one router."""
+    """Check that endpoints which are expected to reach each other share a network or a router."""
     routers = subject.routers
     networks: dict[str, str] = {}
     for end in group:
@@ -191,7 +199,7 @@ def _one_network(subject: Subject, group: tuple[str, ...], path: Path) -> Iterat
 
 
 def endpoints_exist(subject: Subject) -> Iterator[Issue]:
-    """Check the keys that are declared with `refers_to_endpoint`."""
+    """Check that each key with the model option `refers_to_endpoint` names an existing node or interface."""
     for path, end in endpoint_references(subject.topology):
         node = split_end(end)[0]
         if node not in subject.topology.nodes:

@@ -1,4 +1,7 @@
-"""Checks of remote switches, on machines without a daemon: their managing host and their addresses."""
+"""Check the addresses, links and managing hosts of remote switches.
+
+A remote switch runs no vswitchctl daemon, so the daemon of a host manages the switch over the network.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from vswitchctl.topology.loading.marked_data import Path
 
 
 def reached(subject: Subject) -> Iterator[Issue]:
-    """Each bridge has its own OpenFlow session, and connections are encrypted."""
+    """Check that each remote bridge has a unique OpenFlow address and uses encrypted connections."""
     sessions: dict[str, str] = {}
     for name, node in _bridges(subject):
         path: Path = ("nodes", name)
@@ -36,19 +39,22 @@ def reached(subject: Subject) -> Iterator[Issue]:
                     "accept an unencrypted connection"
                 )
                 yield Issue((*path, key), message, remedy)
-        other = sessions.setdefault(node.openflow, name)
-        if other != name:
+        first_name = sessions.setdefault(node.openflow, name)
+        if first_name != name:
             message = (
-                f"OpenFlow address {node.openflow} is already used by bridge '{other}', and each bridge "
+                f"OpenFlow address {node.openflow} is already used by bridge '{first_name}', and each bridge "
                 "needs its own address"
             )
             yield Issue((*path, "openflow"), message, "choose another port")
 
 
 def managed(subject: Subject) -> Iterator[Issue]:
-    """The daemon of one host manages a remote switch, with all bridges of a machine."""
+    """Check that each remote switch is managed by exactly one host.
+
+    All bridges of one remote switch must have the same values for `host` and `address`.
+    """
     hosts = subject.topology.hosts
-    first: dict[str, tuple[str, Bridge]] = {}
+    first_bridges: dict[str, tuple[str, Bridge]] = {}
     for name, node in _bridges(subject):
         path: Path = ("nodes", name)
         if subject.lacks("hosts") or node.switch is None:
@@ -71,25 +77,30 @@ def managed(subject: Subject) -> Iterator[Issue]:
                 f"bridge '{name}' is on a remote switch, but does not specify which host manages the switch"
             )
             yield Issue(path, message, f"set 'host' to one of these hosts: {', '.join(hosts)}")
-        other, known = first.setdefault(node.switch, (name, node)) if node.ovsdb is not None else (name, node)
+        first_name, first_bridge = (
+            first_bridges.setdefault(node.switch, (name, node)) if node.ovsdb is not None else (name, node)
+        )
         for key in ("host", "address"):
-            if getattr(known, key) != getattr(node, key):
+            if getattr(first_bridge, key) != getattr(node, key):
                 message = (
-                    f"bridges '{name}' and '{other}' are on the same remote switch, but have different "
+                    f"bridges '{name}' and '{first_name}' are on the same remote switch, but have different "
                     f"values for the key '{key}'"
                 )
                 yield Issue((*path, key), message, "use the same value for both bridges")
 
 
 def links(subject: Subject) -> Iterator[Issue]:
-    """Only bridges, ports and tunnels can be made on a remote switch."""
+    """Check that remote bridges are linked only to bridges, overlays and uplinks.
+
+    The daemon can create only bridges, ports and tunnels on a remote switch.
+    """
     for wired in subject.wired:
-        for end, node, other in wired.nodes:
-            partner = subject.topology.nodes.get(other)
-            far = isinstance(partner, Bridge) and partner.switch is not None
-            if far and not isinstance(node, Bridge | Overlay | Uplink):
+        for end, node, peer in wired.nodes:
+            partner = subject.topology.nodes.get(peer)
+            is_remote = isinstance(partner, Bridge) and partner.switch is not None
+            if is_remote and not isinstance(node, Bridge | Overlay | Uplink):
                 message = (
-                    f"cannot link '{end}' to bridge '{other}', because a bridge on a remote switch can be "
+                    f"cannot link '{end}' to bridge '{peer}', because a bridge on a remote switch can be "
                     "linked only to bridges, overlays and uplinks"
                 )
                 yield Issue(
@@ -97,7 +108,7 @@ def links(subject: Subject) -> Iterator[Issue]:
                     message,
                     (
                         f"connect node '{end}' to a local bridge on a host. Then add a link from the local "
-                        f"bridge to remote bridge '{other}'"
+                        f"bridge to remote bridge '{peer}'"
                     ),
                 )
 
@@ -105,14 +116,16 @@ def links(subject: Subject) -> Iterator[Issue]:
 def tunnels(subject: Subject) -> Iterator[Issue]:
     topology = subject.topology
     switches = remote_switches(topology)
-    taken = {address: name for name, address in tunnel_addresses(topology).items() if name not in switches}
-    versions = {ip_address(address).version for address in taken}
-    ends = {end.bridge for end in tunnel_ends(topology)}
+    hosts_by_address = {
+        address: name for name, address in tunnel_addresses(topology).items() if name not in switches
+    }
+    versions = {ip_address(address).version for address in hosts_by_address}
+    tunnel_bridges = {end.bridge for end in tunnel_ends(topology)}
     for name, node in _bridges(subject):
         path: Path = ("nodes", name)
         if node.openflow is None:
             continue
-        if name in ends and node.ovsdb is None:
+        if name in tunnel_bridges and node.ovsdb is None:
             message = (
                 f"cannot create a tunnel on remote bridge '{name}', because the bridge has no OVSDB address"
             )
@@ -124,18 +137,22 @@ def tunnels(subject: Subject) -> Iterator[Issue]:
                     "the hosts"
                 ),
             )
-        elif name in ends and node.address is None:
+        elif name in tunnel_bridges and node.address is None:
             yield Issue(
                 path,
                 f"remote bridge '{name}' needs an IP address for its tunnels",
                 "set 'address' to the IP address at which tunnels reach the remote switch",
             )
-        elif node.address in taken:
-            message = f"address {node.address} is already used by host '{taken[node.address]}'"
+        elif node.address in hosts_by_address:
+            message = f"address {node.address} is already used by host '{hosts_by_address[node.address]}'"
             yield Issue(
                 (*path, "address"), message, "give each host and each remote switch a different address"
             )
-        elif name in ends and node.address is not None and {ip_address(node.address).version} != versions:
+        elif (
+            name in tunnel_bridges
+            and node.address is not None
+            and {ip_address(node.address).version} != versions
+        ):
             message = (
                 "tunnels cannot connect the remote switch to the hosts, because their addresses have "
                 "different IP versions"
@@ -148,7 +165,7 @@ def tunnels(subject: Subject) -> Iterator[Issue]:
 
 
 def _bridges(subject: Subject) -> Iterator[tuple[str, Bridge]]:
-    """Bridges with any key that only remote ones have."""
+    """Yield the name and node of each bridge that sets a key which is meant for remote switches."""
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Bridge) and (node.switch or node.address or node.unprotected):
             yield name, node

@@ -1,4 +1,4 @@
-"""Checks that the file gives no reserved MAC address to an interface or a next hop."""
+"""Check that the topology file assigns no reserved MAC address to an interface or a next hop."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ def unused(subject: Subject) -> Iterator[Issue]:
         interface = placed.interface
         if interface.mac or isinstance(placed.node, Vm):
             mac = topology.endpoint_mac(placed.end)
-            # `routers.routes` reports an interface that has the declared MAC address of a next hop.
+            # Check only the MAC addresses that vswitchctl generates. `features/routing/checks.py` reports an
+            # interface that has the declared MAC address of a next hop.
             use = reserved.derived_use(interface.network, mac)
             if use is not None:
                 yield _issue((*placed.path, "mac") if interface.mac else placed.path, mac, use)
@@ -40,16 +41,16 @@ def unused(subject: Subject) -> Iterator[Issue]:
 def _allowed_pairs(
     reserved: ReservedMacs, network: str, pairs: Sequence[AllowedPair], path: Path
 ) -> Iterator[Issue]:
-    """Report the reserved MAC addresses among `allowed`.
+    """Report the reserved MAC addresses in the `allowed` list of an interface or a port group.
 
-    An interface that is allowed the IP address of a next hop may also be allowed the MAC address of that next
-    hop: the interface then shares a virtual IP (VRRP) with a router behind the uplink.
+    The list may contain the MAC address of a next hop if the list also contains the IP address of that next
+    hop. The interface then shares a virtual IP (VRRP) with a router behind the uplink.
     """
     for number, pair in enumerate(pairs):
         if pair.mac is None or (use := reserved.use(network, pair.mac)) is None:
             continue
         hop = reserved.next_hop(network, pair.mac)
-        ranges = (ip_network(other.ip) for other in pairs if other.ip is not None)
+        ranges = (ip_network(entry.ip) for entry in pairs if entry.ip is not None)
         if hop is None or not any(ip_address(hop.address) in addresses for addresses in ranges):
             yield _issue((*path, "allowed", number, "mac"), pair.mac, use)
 

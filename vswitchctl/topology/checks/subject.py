@@ -1,4 +1,4 @@
-"""The topology under check with its indexes, and issues."""
+"""Define the input of every check (`Subject`, a topology with indexes) and the output (`Issue`)."""
 
 from __future__ import annotations
 
@@ -33,11 +33,17 @@ from vswitchctl.topology.nearest import one_of
 from vswitchctl.topology.queries.routing import AnyAddress, routers_of
 
 MOST_GUESSES = 200
-"""Maximum number of suggestions per document: a document of errors alone must not cost minutes."""
+"""The maximum number of "did you mean" suggestions for one document.
+
+Without this limit, checking a document that is full of unknown names could take minutes.
+"""
 
 
 class Issue(NamedTuple):
-    """A finding before its line is known. path: in the topology checked ('links', 3, 'ends', 0)."""
+    """An error or warning from a check, without a file name or line number.
+
+    `path` locates the problem in the topology, for example ('links', 3, 'ends', 0).
+    """
 
     path: Path
     message: str
@@ -46,7 +52,7 @@ class Issue(NamedTuple):
 
 
 class WiredLink(NamedTuple):
-    """A link with two existing ends. number: its index among the links."""
+    """A link whose two ends both exist. `number` is the link's index in `Topology.links`."""
 
     number: int
     link: Link
@@ -59,13 +65,13 @@ class WiredLink(NamedTuple):
 
     @property
     def nodes(self) -> tuple[tuple[str, Node, str], tuple[str, Node, str]]:
-        """(end, its node, the other end) for both ends."""
+        """Return a tuple (end, node of that end, opposite end) for each of the link's two ends."""
         first, second = self.link.ends
         return (first, self.a, second), (second, self.b, first)
 
 
 class Placed(NamedTuple):
-    """An interface with its path and node."""
+    """An interface together with its node, its 'node:interface' name and its path in the document."""
 
     end: str
     path: Path
@@ -74,14 +80,14 @@ class Placed(NamedTuple):
 
     @property
     def what(self) -> str:
-        """The kind of its node, in words."""
+        """Return "VM" or "namespace" to describe the interface's node in a message."""
         return "VM" if isinstance(self.node, Vm) else "namespace"
 
 
 def placed_interfaces(
     nodes: Mapping[str, Node], wanted: Callable[[Namespace | Vm, Interface], bool] = lambda *_: True
 ) -> Iterator[Placed]:
-    """Every interface of every namespace and virtual machine that is wanted."""
+    """Yield each interface of a namespace or VM for which the filter `wanted` returns true."""
     return (
         Placed(f"{name}:{interface_name}", ("nodes", name, "interfaces", interface_name), node, interface)
         for name, node in nodes.items()
@@ -92,7 +98,10 @@ def placed_interfaces(
 
 
 def has_vlans(node: Namespace | Vm, interface: str) -> bool:
-    """Whether any interface of the node is a VLAN of this one, which need not be declared itself."""
+    """Return whether the node has a VLAN interface whose parent is `interface`.
+
+    The parent interface itself does not have to be declared.
+    """
     return any(base_of(name) == interface and tag_of(name) for name in node.interfaces)
 
 
@@ -100,9 +109,11 @@ def has_vlans(node: Namespace | Vm, interface: str) -> bool:
 class Subject:
     """The topology that the checks examine, with indexes that the checks share.
 
-    `broken` contains the entities that were left out of the topology. They are never reported as unknown.
-    `changed_policy` is set if only ACLs and groups of a valid topology have changed. It contains the section
-    and the name of each added, changed or removed entity.
+    `broken` lists the entities that were left out of the topology because they are malformed. The checks
+    never report these entities as unknown.
+
+    `changed_policy` is set if only ACLs and groups of a valid topology have changed. The set contains the
+    section and the name of each added, changed or removed entity.
     """
 
     topology: Topology
@@ -114,7 +125,7 @@ class Subject:
         return f"{section}/{name}" in self.broken or f"{section}/*" in self.broken
 
     def lacks(self, section: str) -> bool:
-        """Whether any entity of the section was left out."""
+        """Return whether a malformed entity was left out of the given section of the topology."""
         return any(entity.startswith(f"{section}/") for entity in self.broken)
 
     def suggestion(self, name: str, known: Collection[str], introduction: str) -> str:
@@ -122,12 +133,12 @@ class Subject:
         return one_of(name, known, introduction) if self._guesses <= MOST_GUESSES else ""
 
     def unknown(self, section: str, name: str, path: Path) -> Iterator[Issue]:
-        """The issue of a reference to a missing entity of a section."""
-        known: Collection[str] = getattr(self.topology, section)
-        if name in known or self.is_broken(section, name):
+        """Yield an error if `name` is not declared in the given section of the topology."""
+        declared_names: Collection[str] = getattr(self.topology, section)
+        if name in declared_names or self.is_broken(section, name):
             return
         remedy = (
-            self.suggestion(name, known, f"the {section} are")
+            self.suggestion(name, declared_names, f"the {section} are")
             or f"declare the missing {section[:-1]} in the '{section}' section of the topology file"
         )
         yield Issue(path, f"unknown {section[:-1]} {shown(name)}", remedy)
@@ -137,7 +148,7 @@ class Subject:
 
     @cached_property
     def groups(self) -> Mapping[str, Group]:
-        """Return the groups that need a check. After a policy change, these are the changed groups."""
+        """Return the groups to check: all groups, or only the changed groups if `changed_policy` is set."""
         groups, changed = self.topology.groups, self.changed_policy
         if changed is None:
             return groups
@@ -145,9 +156,9 @@ class Subject:
 
     @cached_property
     def acls(self) -> Mapping[str, tuple[Rule, ...]]:
-        """Return the ACLs that need a check.
+        """Return the ACLs to check.
 
-        After a policy change, these are the changed ACLs and the ACLs that refer to a changed group.
+        If `changed_policy` is set, return only the changed ACLs and the ACLs that refer to a changed group.
         """
         if self.changed_policy is None:
             return self.topology.acls
@@ -165,7 +176,7 @@ class Subject:
 
     @cached_property
     def wired(self) -> tuple[WiredLink, ...]:
-        """The links with two existing ends."""
+        """Return the links whose two ends both exist in the topology."""
         wired = []
         for number, link in enumerate(self.topology.links):
             a, b = (self.node_of(end) for end in link.ends)
@@ -175,7 +186,7 @@ class Subject:
 
     @cached_property
     def wires(self) -> Wires:
-        """The index of the links."""
+        """Return an index of the topology's links."""
         return wires(self.topology)
 
     @cached_property
@@ -184,22 +195,22 @@ class Subject:
 
     @cached_property
     def routers(self) -> Mapping[str, str]:
-        """Network -> the router that it is in."""
+        """Map each routed network to the name of its router."""
         return routers_of(self.topology)
 
     @cached_property
     def ends(self) -> tuple[str, ...]:
-        """Every 'node:interface'."""
+        """Return the names of all interfaces in the form 'node:interface'."""
         return tuple(placed.end for placed in self.interfaces)
 
     @cached_property
     def addresses(self) -> Mapping[tuple[str, AnyAddress], str]:
-        """(network, address) -> the endpoint that declares it, the first of several."""
-        found: dict[tuple[str, AnyAddress], str] = {}
+        """Map each pair (network, IP address) to the first endpoint that declares the address."""
+        owners: dict[tuple[str, AnyAddress], str] = {}
         for placed in self.interfaces:
             for text in placed.interface.ip:
-                found.setdefault((placed.interface.network, ip_interface(text).ip), placed.end)
-        return found
+                owners.setdefault((placed.interface.network, ip_interface(text).ip), placed.end)
+        return owners
 
     @cached_property
     def allowed(self) -> Mapping[tuple[str, AnyAddress], Sequence[str]]:
@@ -207,21 +218,23 @@ class Subject:
 
         The mapping contains only single addresses, not subnets.
         """
-        users = [(one.end, one.interface.network, one.interface.allowed) for one in self.interfaces]
+        users = [
+            (placed.end, placed.interface.network, placed.interface.allowed) for placed in self.interfaces
+        ]
         for name, network in self.topology.networks.items():
             users += [
                 (f"{name}/{group}", name, policy.allowed) for group, policy in network.portgroups.items()
             ]
-        found: dict[tuple[str, AnyAddress], list[str]] = defaultdict(list)
+        users_by_address: dict[tuple[str, AnyAddress], list[str]] = defaultdict(list)
         for user, name, pairs in users:
             for text in [pair.ip for pair in pairs if pair.ip is not None]:
                 if "/" not in text or ip_interface(text).network.num_addresses == 1:
-                    found[name, ip_interface(text).ip].append(user)
-        return found
+                    users_by_address[name, ip_interface(text).ip].append(user)
+        return users_by_address
 
     @cached_property
     def macs(self) -> Mapping[tuple[str, str], str]:
-        """(network, MAC address) -> the endpoint that has it, the last of several."""
+        """Map each pair (network, MAC address) to the last endpoint that has the address."""
         return {
             (placed.interface.network, self.topology.endpoint_mac(placed.end)): placed.end
             for placed in self.interfaces
@@ -229,28 +242,31 @@ class Subject:
 
     @cached_property
     def uplinks(self) -> Mapping[str, Sequence[str]]:
-        """Network -> the uplinks that carry it."""
-        found = defaultdict[str, list[str]](list)
+        """Map each network to the uplinks that carry the network."""
+        uplinks = defaultdict[str, list[str]](list)
         for name, node in self.topology.nodes.items():
             if isinstance(node, Uplink):
                 for network in {*node.trunk, *([node.network] if node.network else [])}:
-                    found[network].append(name)
-        return found
+                    uplinks[network].append(name)
+        return uplinks
 
     @cached_property
     def behind_linux_bridges(self) -> tuple[tuple[str, str], ...]:
-        """(end, Linux bridge) of every link to one."""
+        """Return a pair (linked node or interface, Linux bridge) for every link to a Linux bridge."""
         if LinuxBridge not in set(map(type, self.topology.nodes.values())):
             return ()
         return tuple(
-            (end, other)
+            (end, peer)
             for link in self.wired
-            for end, _, other in link.nodes
-            if isinstance(self.node_of(other), LinuxBridge)
+            for end, _, peer in link.nodes
+            if isinstance(self.node_of(peer), LinuxBridge)
         )
 
     def node_of(self, end: str) -> Node | None:
-        """The node of a well-formed end that exists, else None."""
+        """Return the node that a link end ('node' or 'node:interface') refers to.
+
+        Return None if the link end is malformed or does not exist.
+        """
         name, interface = split_end(end)
         node = self.topology.nodes.get(name)
         if isinstance(node, EndpointNode):

@@ -1,4 +1,4 @@
-"""Checks of TUN nodes: the device name is free, and port security allows what the device forwards."""
+"""Check that each TUN device has a usable name, and that port security allows the device's packets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.topology.loading.marked_data import Path, shown
 
 
 def devices(subject: Subject) -> Iterator[Issue]:
-    """The TUN device has a valid name that no interface has."""
+    """Check that each TUN device has a valid name that no interface of the same node uses."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Tun):
             continue
@@ -26,7 +26,7 @@ def devices(subject: Subject) -> Iterator[Issue]:
 
 
 def sources(subject: Subject) -> Iterator[Issue]:
-    """Warn where port security would drop packets from behind the TUN device."""
+    """Warn if port security would drop the packets that come from the subnet of a TUN device."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Tun) or not node.interfaces:
             continue
@@ -49,4 +49,4 @@ def _passes(interface: Interface, subnet: ipaddress.IPv4Network | ipaddress.IPv6
     if not interface.port_security or not interface.ip:
         return True
     allowed = [ipaddress.ip_network(pair.ip) for pair in interface.allowed if pair.ip is not None]
-    return any(subnet.version == one.version and subnet.subnet_of(one) for one in allowed)  # type: ignore[arg-type]
+    return any(subnet.version == prefix.version and subnet.subnet_of(prefix) for prefix in allowed)  # type: ignore[arg-type]

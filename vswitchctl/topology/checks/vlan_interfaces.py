@@ -1,4 +1,4 @@
-"""Checks of VLAN interfaces: their tags exist, and the switch of their device handles tags."""
+"""Check that VLAN interfaces have valid tags and are connected to bridges that support VLAN tags."""
 
 from __future__ import annotations
 
@@ -10,33 +10,36 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 
 
 def linked(subject: Subject) -> Iterator[Issue]:
-    """A VLAN interface is on the switch of the interface with its frames, an Open vSwitch bridge."""
+    """Check that each VLAN interface is on the same Open vSwitch bridge as its parent interface.
+
+    Also report each interface name that contains an invalid VLAN tag.
+    """
     switches = {
-        end: other
+        end: peer
         for wired in subject.wired
         if wired.link.kind != "vlan"
-        for end, node, other in wired.nodes
+        for end, node, peer in wired.nodes
         if isinstance(node, EndpointNode)
     }
     for wired in subject.wired:
-        for end, node, other in wired.nodes if wired.link.kind == "vlan" else ():
+        for end, node, peer in wired.nodes if wired.link.kind == "vlan" else ():
             if not isinstance(node, EndpointNode):
                 continue
             carrier = carrier_of(end)
-            if not tag_of(end) or switches.get(carrier) != other:
+            if not tag_of(end) or switches.get(carrier) != peer:
                 message = (
                     f"endpoint '{end}' cannot have a link of kind 'vlan'. The endpoint must be a VLAN "
-                    f"interface, and its parent interface must be connected to bridge '{other}'"
+                    f"interface, and its parent interface must be connected to bridge '{peer}'"
                 )
                 yield Issue(
                     wired.path,
                     message,
                     "remove this link, because a VLAN interface uses the link of its parent interface",
                 )
-            elif not isinstance(subject.node_of(other), Bridge):
+            elif not isinstance(subject.node_of(peer), Bridge):
                 message = (
                     f"VLAN interface '{end}' needs tagged frames on parent interface '{carrier}', but node "
-                    f"'{other}' does not support VLAN tags"
+                    f"'{peer}' does not support VLAN tags"
                 )
                 yield Issue(wired.path, message, f"link interface '{carrier}' to a node with 'kind: bridge'")
     for placed in subject.interfaces:
@@ -52,7 +55,11 @@ def linked(subject: Subject) -> Iterator[Issue]:
 
 
 def no_links_of_their_own(subject: Subject) -> Iterator[Issue]:
-    """A NIC and its VLANs share one TAP: with a link of its own, a VLAN would take all of its frames."""
+    """Check that no VLAN interface of a VM has a separate link.
+
+    A NIC and its VLAN interfaces share one TAP device. A separate link for a VLAN interface would receive all
+    frames of that TAP device.
+    """
     for wired in subject.wired:
         for end, node, _ in wired.nodes if wired.link.kind != "vlan" else ():
             if isinstance(node, Vm) and tag_of(end):
@@ -65,7 +72,10 @@ def no_links_of_their_own(subject: Subject) -> Iterator[Issue]:
 
 
 def trunks(subject: Subject) -> Iterator[Issue]:
-    """Each network of a trunk has a tag that the guest can know."""
+    """Check that an interface with `trunk: all` has a declared VLAN tag for each network of its tenant.
+
+    The interface's own network needs no tag. A VLAN interface of a VM cannot be a trunk.
+    """
     for placed in subject.interfaces:
         if placed.interface.trunk is None:
             continue
@@ -79,7 +89,9 @@ def trunks(subject: Subject) -> Iterator[Issue]:
             continue
         carried = {placed.interface.network}
         carried |= {
-            one.network for name, one in placed.node.interfaces.items() if base_of(name) == placed.path[-1]
+            interface.network
+            for name, interface in placed.node.interfaces.items()
+            if base_of(name) == placed.path[-1]
         }
         for name, network in subject.topology.networks.items():
             if network.tenant == placed.node.tenant and name not in carried:

@@ -1,4 +1,7 @@
-"""Checks of the names `NETWORK/DOMAIN` and `NETWORK/PORTGROUP`. The VMs themselves need not exist yet."""
+"""Check references to VMs (`NETWORK/DOMAIN`) and to port groups (`NETWORK/PORTGROUP`).
+
+A reference is valid even if its VM does not exist yet.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +14,11 @@ from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.queries.vm_references import VmName, named_ends
 
 MAX_DOMAIN_NAME = 255
-"""The longest name of a domain, as in `model.topology.DomainName`."""
+"""The maximum length of a libvirt domain name, as in `model.document.value_types.DomainName`."""
 
 
 def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Issue]:
-    """Check that VMs can join the reference's network, and that its DOMAIN part is a valid domain name."""
+    """Check that a `NETWORK/DOMAIN` reference has a valid domain name and a network that VMs can join."""
     text, domain = f"{name.network}/{name.domain_name}", name.domain_name
     if re.fullmatch(r"[0-9A-Fa-f.:]*[.:][0-9A-Fa-f]*/\d+", text) and not subject.network(name.network):
         remedy = (
@@ -49,11 +52,14 @@ def stray_port(name: VmName, path: Path) -> Iterator[Issue]:
 
 
 def portgroup_issues(subject: Subject, text: str, path: Path) -> Iterator[Issue]:
-    """Check that a peer names an existing port group. Every network in libvirt has the group 'default'."""
+    """Check that a `NETWORK/PORTGROUP` reference names an existing port group.
+
+    Every libvirt network has the port group 'default', even if the file does not declare that group.
+    """
     name, slash, group = text.partition("/")
     networks = subject.topology.networks
     if not slash:
-        owners = (other for other, network in networks.items() if text in network.portgroups)
+        owners = (owner for owner, network in networks.items() if text in network.portgroups)
         example = f"{text}/{DEFAULT_GROUP}" if text in networks else f"{next(owners, 'web')}/{text}"
         remedy = f"write NETWORK/NAME, for example {shown(example)}"
         yield Issue(
@@ -74,7 +80,10 @@ def _network_issues(subject: Subject, name: str, path: Path) -> Iterator[Issue]:
         message = f"VMs cannot join network '{name}' by its name, because the network has no libvirt name"
         yield Issue(path, message, f"add 'libvirt: true' to network '{name}'")
     elif network is None:
-        in_libvirt = {known_as: own for own, known_as in libvirt_names(subject.topology).items()}
+        in_libvirt = {
+            libvirt_name: network_name
+            for network_name, libvirt_name in libvirt_names(subject.topology).items()
+        }
         for issue in subject.unknown("networks", name, path):
             remedy = (
                 "use the network's name from the topology file instead of its libvirt name: "
@@ -84,7 +93,7 @@ def _network_issues(subject: Subject, name: str, path: Path) -> Iterator[Issue]:
 
 
 def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collection[str]) -> Issue:
-    """Return the issue of an unknown endpoint. `networks` contains the networks that it could be in."""
+    """Return the error for an unknown endpoint. `networks` lists the networks that the endpoint may be in."""
     remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     node, in_libvirt = text.partition(":")[0], libvirt_names(subject.topology)
     if in_libvirt and node not in subject.topology.nodes:

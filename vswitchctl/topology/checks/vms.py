@@ -1,4 +1,4 @@
-"""Checks of virtual machines: each NIC is declared once, and without keys that libvirt decides."""
+"""Check that each NIC of a VM is declared only once, and sets no value that libvirt controls."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 
 
 def nics(subject: Subject) -> Iterator[Issue]:
-    """A NIC (domain and MAC address) is in one node."""
+    """Check that each NIC, identified by its libvirt domain and MAC address, is declared only once."""
     seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
         if not isinstance(placed.node, Vm):
@@ -23,9 +23,10 @@ def nics(subject: Subject) -> Iterator[Issue]:
 
 
 def keys(subject: Subject) -> Iterator[Issue]:
-    """A VM's interface has no 'mac', which is its name, nor 'mtu', the domain's; only VMs have 'bypass'.
+    """Check that VM interfaces set neither 'mac' nor 'mtu', and that only VM interfaces set 'bypass'.
 
-    The guest may give a VLAN interface another MAC address.
+    The name of a VM's interface is already its MAC address, and the domain XML sets the MTU. A VLAN interface
+    may set 'mac', because the VM can give that interface a different MAC address.
     """
     for placed in subject.interfaces:
         if not isinstance(placed.node, Vm):
