@@ -1,4 +1,4 @@
-"""Connected components of a graph that is given by its edges. Pure."""
+"""Compute the connected components of a graph from a list of edges."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ T = TypeVar("T", bound=Hashable)
 
 
 def components(edges: Iterable[tuple[T, T]], nodes: Iterable[T] = ()) -> list[set[T]]:
-    """In the order of their first nodes.
+    """Return the connected components of a graph, in the order in which their nodes first appear.
 
-    Without edges networkx is not used: a host with one bridge need not import it, which takes 10 MB.
+    A graph without edges is handled without networkx. A host with a single bridge thus avoids importing
+    networkx, which uses 10 MB of memory.
     """
     edges = list(edges)
     if not edges:

@@ -1,7 +1,7 @@
-"""Failover around tunnels that fail: re-routes the graph, by the reports of all hosts. Pure.
+"""Adjust the graph of switches so that traffic avoids the tunnels that hosts report as failed.
 
-Hosts that disagree on the links could forward a broadcast in a loop. So a host uses its own observations only
-once they are in the intent database, where all see them.
+Hosts that disagree about the working links could forward a broadcast in a loop. A host therefore acts on its
+own report only after the report is in the intent database, which all hosts read.
 """
 
 from __future__ import annotations
@@ -11,61 +11,74 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 Trunk = tuple[str, str, int]
-"""A link between switches: (switch, switch, cost), the switches in order."""
+"""A link between two switches, as (switch, switch, cost). The two names are sorted."""
 
 Failed = frozenset[tuple[str, str]]
-"""Pairs, in order: two bridges with a tunnel that carries nothing, or a bridge and an uplink that is down."""
+"""The failed links, each as a sorted pair of names.
+
+A pair names either the two bridges of a failed tunnel, or a bridge and its uplink that is down.
+"""
 
 NONE_FAILED: Final[Failed] = frozenset()
-"""For results that are kept by identity: CPython makes each `frozenset()` another object."""
+"""The shared empty set of failed links.
+
+Some caches compare their arguments by identity, and CPython creates a new object for each `frozenset()` call.
+"""
 
 LAST_RESORT = 1 << 24
-"""Added to the cost of a failed link: above any path with costs of at most 65535 each. The link stays in the
-graph, for without a backup path it may be one that is only being set up."""
+"""The penalty that is added to the cost of a failed link.
+
+The penalty exceeds the cost of a path of working links, which cost at most 65535 each. A failed link stays in
+the graph and is used if there is no backup path, because the link may still be starting up.
+"""
 
 WAYS_AROUND = 2
-"""Links that a member gets in place of an overlay in which it does not reach all others."""
+"""The maximum number of relay bridges for a bridge that cannot reach all other bridges of its overlay."""
 
 
 def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: Failed) -> tuple[Trunk, ...]:
-    """The links between switches, with failed ones avoided.
+    """Return the links between switches, adjusted so that shortest paths avoid the failed links.
 
-    An overlay stands for links between all of its members. A partly connected member is taken out of it, and
-    linked to some members that it reaches: these relay for it.
+    An overlay represents tunnels between all of its bridges. A bridge that reaches only some of the other
+    bridges is removed from the overlay. That bridge is instead linked to a few reachable bridges, which relay
+    its traffic.
     """
     members: dict[str, dict[str, int]] = defaultdict(dict)
-    found = list[Trunk]()
+    links = list[Trunk]()
     for a, b, cost in trunks:
         if a in overlays or b in overlays:
             overlay, member = (a, b) if a in overlays else (b, a)
             members[overlay][member] = cost
         else:
-            found.append((a, b, cost + LAST_RESORT * ((a, b) in failed)))
+            links.append((a, b, cost + LAST_RESORT * ((a, b) in failed)))
     for overlay, costs in members.items():
-        found.extend(_mesh(overlay, costs, failed))
-    return tuple(sorted(found))
+        links.extend(_mesh(overlay, costs, failed))
+    return tuple(sorted(links))
 
 
 def _mesh(overlay: str, costs: dict[str, int], failed: Failed) -> Iterator[Trunk]:
-    leaving = _cover([pair for pair in failed if costs.keys() >= set(pair)])
+    removed = _cover([pair for pair in failed if costs.keys() >= set(pair)])
     for member, cost in costs.items():
-        reached = [
-            other
-            for other in sorted(costs.keys() - leaving)
-            if member in leaving and (min(member, other), max(member, other)) not in failed
+        relays = [
+            relay
+            for relay in sorted(costs.keys() - removed)
+            if member in removed and (min(member, relay), max(member, relay)) not in failed
         ]
-        if not reached:
-            yield *sorted((overlay, member)), cost + LAST_RESORT * (member in leaving)  # type: ignore[misc]
-        for other in reached[:WAYS_AROUND]:
-            yield min(member, other), max(member, other), cost + costs[other]
+        if not relays:
+            yield *sorted((overlay, member)), cost + LAST_RESORT * (member in removed)  # type: ignore[misc]
+        for relay in relays[:WAYS_AROUND]:
+            yield min(member, relay), max(member, relay), cost + costs[relay]
 
 
 def _cover(pairs: Collection[tuple[str, str]]) -> set[str]:
-    """Members to take out so that no failed pair is left, those with the most failures first."""
-    left, chosen = set(pairs), set[str]()
-    while left:
-        counts = Counter(member for pair in left for member in pair)
+    """Choose the bridges to remove from an overlay so that no failed tunnel remains in the overlay.
+
+    The bridge with the most failed tunnels is chosen first.
+    """
+    remaining, chosen = set(pairs), set[str]()
+    while remaining:
+        counts = Counter(member for pair in remaining for member in pair)
         worst = min(counts, key=lambda member: (-counts[member], member))
         chosen.add(worst)
-        left = {pair for pair in left if worst not in pair}
+        remaining = {pair for pair in remaining if worst not in pair}
     return chosen

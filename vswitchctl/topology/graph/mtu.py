@@ -1,8 +1,11 @@
-"""Path MTU of each network: less than its own MTU where frames travel in tunnels. Pure.
+"""Compute the path MTU of each network, which tunnels can reduce below the declared MTU.
 
-A routed packet becomes a frame of its next network where it enters, so it crosses tunnels as one. So all
-networks of a router on several hosts get an MTU that fits the tunnels, and need no ICMP "fragmentation
-needed"; except those with an MTU that no path between hosts carries, which are meant for a single host.
+A packet is routed on the first bridge that it enters, and then crosses tunnels as a frame of the destination
+network. If a router spans several hosts, all of its networks therefore get an MTU that fits the tunnels. No
+ICMP "fragmentation needed" messages are then required.
+
+The exception is a network on a single host whose MTU exceeds the underlay's MTU. Such a network is meant for
+local traffic, and keeps its declared MTU.
 """
 
 from __future__ import annotations
@@ -29,43 +32,61 @@ from vswitchctl.topology.queries.nat import sharing_routers
 from vswitchctl.topology.queries.routing import router_of
 
 OVERHEAD = {4: 50, 6: 70}
-"""IP version of the underlay -> octets: its header (20, 40), UDP (8), VXLAN or Geneve without options (8) and
-the inner Ethernet header (14). RFC 7348 section 5, RFC 8926 section 3."""
+"""The bytes that a tunnel adds to a packet, for each IP version of the underlay.
+
+The overhead consists of the IP header (20 or 40), the UDP header (8), the VXLAN or Geneve header without
+options (8) and the inner Ethernet header (14). See RFC 7348 section 5 and RFC 8926 section 3.
+"""
 
 MEASURED = 0xFFFF - 14
-"""Maximum packet length that Open vSwitch can compare: the frame's length has 16 bits."""
+"""The largest packet length that an Open vSwitch flow can test for.
+
+The frame length in such a test has 16 bits, and includes the Ethernet header of 14 bytes.
+"""
 
 
 def network_mtus(topology: Topology) -> Mapping[str, int]:
-    """Network -> maximum packet size of its interfaces: the declared MTU, or what tunnels leave."""
+    """Map each network to the MTU of its interfaces: the declared MTU, reduced to fit any tunnels."""
     return _fitting(topology, _tunnels(topology))
 
 
 def narrow_networks(topology: Topology) -> Callable[[str], Mapping[str, int]]:
-    """For a host or remote switch: network -> maximum size of packets routed into it there.
+    """Return a function that finds the networks for which routed packets can be too large.
 
-    Only networks that larger packets may enter: from another network of their router that is there, too, or
-    by NAT.
+    The function accepts the name of a host or remote switch. Its result maps each affected network to the
+    maximum size of the packets that this host or switch can route into the network.
+
+    A network is affected if another network of the same router is present on the host and allows larger
+    packets. The outside network of a NAT router can be affected in the same way.
     """
     routers, tunnels = router_of(topology), _tunnels(topology)
-    fitting = _fitting(topology, tunnels)
-    leading = {name: (router,) for name, router in routers.items()} | dict(sharing_routers(topology))
+    path_mtus = _fitting(topology, tunnels)
+    routers_by_network = {name: (router,) for name, router in routers.items()} | dict(
+        sharing_routers(topology)
+    )
 
     def at(place: str) -> Mapping[str, int]:
-        coming, into = defaultdict[str, int](int), {}
-        for name in leading:
+        largest_mtus, limits = defaultdict[str, int](int), {}
+        for name in routers_by_network:
             hosts = frozenset({place}) if tunnels is None else tunnels.hosts[name]
             if place in hosts and name in routers:
-                coming[routers[name]] = max(coming[routers[name]], min(fitting[name], MEASURED))
-            away = tunnels is not None and not hosts <= {place}
-            into[name] = min(fitting[name], tunnels.left) if tunnels and away else fitting[name]
-        return {name: mtu for name, mtu in into.items() if any(mtu < coming[one] for one in leading[name])}
+                largest_mtus[routers[name]] = max(largest_mtus[routers[name]], min(path_mtus[name], MEASURED))
+            needs_tunnel = tunnels is not None and not hosts <= {place}
+            limits[name] = min(path_mtus[name], tunnels.left) if tunnels and needs_tunnel else path_mtus[name]
+        return {
+            name: mtu
+            for name, mtu in limits.items()
+            if any(mtu < largest_mtus[router] for router in routers_by_network[name])
+        }
 
     return at
 
 
 def too_long(sent: int, network: str, carried: int) -> tuple[str, str] | None:
-    """Message and remedy for a guest's NIC with MTU `sent`; None where its packets fit."""
+    """Return a message and a remedy if the MTU of a VM's NIC is too large, or else None.
+
+    `sent` is the MTU of the NIC, and `carried` is the MTU that the network supports.
+    """
     if sent <= carried:
         return None
     return (
@@ -82,45 +103,55 @@ def too_long(sent: int, network: str, carried: int) -> tuple[str, str] | None:
 
 
 def longest(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
-    """The network with the largest MTU of those on an interface's NIC: its guest sets that of each VLAN."""
+    """Return the network with the largest MTU among the networks that share the interface's NIC.
+
+    Only this network limits the NIC's MTU, because the VM sets the MTU of each VLAN interface separately.
+    """
     nic = nic_of(interface)
-    networks = (one.network for name, one in node.interfaces.items() if nic_of(name) == nic)
+    networks = (sibling.network for name, sibling in node.interfaces.items() if nic_of(name) == nic)
     return max(networks, key=lambda network: carried[network])
 
 
 def long_packets(topology: Topology, mtu: Callable[[VifKey], int]) -> Iterator[tuple[str, str, str]]:
-    """(entity, message, remedy) of each VM's interface with too large an MTU. mtu: 0 where not known."""
-    carried = network_mtus(topology)
+    """Yield (entity path, message, remedy) for each VM interface whose MTU is too large for its network.
+
+    The function `mtu` returns the MTU of a NIC, or 0 if the MTU is unknown.
+    """
+    path_mtus = network_mtus(topology)
     for name, node in topology.nodes.items():
         if type(node) is Vm:
             for mac in node.interfaces:
-                sent = mtu(VifKey(node.domain, mac))
-                network = longest(node, mac, carried)
-                lost = too_long(sent, network, carried[network])
-                if lost is not None:
-                    yield f"interfaces/{name}:{mac}", *lost
+                nic_mtu = mtu(VifKey(node.domain, mac))
+                network = longest(node, mac, path_mtus)
+                problem = too_long(nic_mtu, network, path_mtus[network])
+                if problem is not None:
+                    yield f"interfaces/{name}:{mac}", *problem
 
 
 class _Tunnels(NamedTuple):
-    """left: the MTU that fits all tunnels. hosts: network -> hosts with a part of it."""
+    """The facts about a topology's tunnels that determine the path MTUs.
+
+    `left` is the largest MTU that fits all tunnels. `hosts` maps each network to the hosts on which the
+    network has an endpoint or an uplink.
+    """
 
     left: int
     hosts: Mapping[str, frozenset[str]]
 
 
 def _tunnels(topology: Topology) -> _Tunnels | None:
-    """None where the topology has none."""
+    """Return the tunnel MTU and the hosts of each network, or None if the topology has no tunnels."""
     return _LAST_TUNNELS(topology) if topology.hosts else None
 
 
 def _find_tunnels(topology: Topology) -> _Tunnels | None:
-    ends = {end.bridge for end in tunnel_ends(topology)}
-    if not ends:
+    tunnel_bridges = {end.bridge for end in tunnel_ends(topology)}
+    if not tunnel_bridges:
         return None
     places, attached = placement(topology), wires(topology).attached
-    left = min(_left(topology, places[bridge]) for bridge in ends if bridge in places)
+    tunnel_mtu = min(_left(topology, places[bridge]) for bridge in tunnel_bridges if bridge in places)
     return _Tunnels(
-        left,
+        tunnel_mtu,
         {
             network: frozenset(places.get(switch, HOME) for switch in attached.get(network, {}).values())
             for network in topology.networks
@@ -129,37 +160,41 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
 
 
 _LAST_TUNNELS: Final = Latest(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
-"""Both the devices and the flows of one compile ask for them."""
+"""The cached result of `_find_tunnels`. The compiler needs the result for both devices and flows."""
 
 
 def _fitting(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
-    """Network -> MTU of its own interfaces."""
+    """Map each network to its declared MTU, limited to the tunnel MTU if its traffic crosses tunnels."""
     declared = {name: network.mtu for name, network in topology.networks.items()}
     if tunnels is None:
         return declared
-    routers, joined = router_of(topology), defaultdict[str, set[str]](set)
+    routers, router_hosts = router_of(topology), defaultdict[str, set[str]](set)
     for name, router in routers.items():
-        joined[router].update(tunnels.hosts.get(name, ()))  # a malformed network is left out
-    for name, sharing in sharing_routers(topology).items():
-        for router in sharing:
-            joined[router].update(tunnels.hosts.get(name, ()))
+        # A router may name a network that was left out of the topology because the network is malformed.
+        router_hosts[router].update(tunnels.hosts.get(name, ()))
+    for name, nat_routers in sharing_routers(topology).items():
+        for router in nat_routers:
+            router_hosts[router].update(tunnels.hosts.get(name, ()))
 
     def crosses(name: str, mtu: int) -> bool:
         hosts = tunnels.hosts[name]
         if len(hosts) == 1 and all(mtu > _way(topology, host).mtu for host in hosts):
             return False
-        return len(joined[routers[name]] if name in routers else hosts) > 1
+        return len(router_hosts[routers[name]] if name in routers else hosts) > 1
 
     return {name: min(mtu, tunnels.left) if crosses(name, mtu) else mtu for name, mtu in declared.items()}
 
 
 def _way(topology: Topology, place: str) -> Host:
-    """The underlay of a host; a remote switch has that of the host that manages it."""
+    """Return the host whose underlay settings apply to `place`, which names a host or a remote switch.
+
+    A remote switch uses the settings of the host that manages the switch.
+    """
     switch = remote_switches(topology).get(place) if is_switch(place) else None
     return topology.hosts.get(switch.manager if switch is not None else place, Host())
 
 
 def _left(topology: Topology, place: str) -> int:
-    """MTU that a tunnel of this host leaves of its underlay's."""
-    way = _way(topology, place)
-    return way.mtu - OVERHEAD[ip_interface(way.address).version if way.address else 4]
+    """Return the MTU inside a host's tunnels, which is the underlay MTU minus the tunnel overhead."""
+    host = _way(topology, place)
+    return host.mtu - OVERHEAD[ip_interface(host.address).version if host.address else 4]

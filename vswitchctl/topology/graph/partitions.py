@@ -1,7 +1,7 @@
-"""Connected parts of each network, found by reading each link once for all networks. Pure.
+"""Find the connected components (partitions) of each network, reading each link only once.
 
-Every network may use all Open vSwitch bridges and overlays, so their parts are computed once. For each
-network only its own Linux bridges and physical LANs are added.
+Every network may use all Open vSwitch bridges and overlays, so the components of these nodes are computed
+once. Each network then adds only its own Linux bridges and physical LANs.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from vswitchctl.topology.graph.paths import Wires
 
 
 class Partitions:
-    """The parts of each network that no link joins, by number.
+    """The numbered partitions of each network. A partition is a set of switches that reach each other.
 
-    backbone: Open vSwitch bridge or overlay -> the part that it is in without any Linux bridge.
+    `backbone` maps each Open vSwitch bridge and overlay to its partition number, ignoring any connections
+    through Linux bridges and physical LANs.
     """
 
     def __init__(self, topology: Topology, links: Wires) -> None:
@@ -32,62 +33,76 @@ class Partitions:
         backbone = dict.fromkeys(name for name in links.switches if name not in self._network)
         edges = [(a, b) for a, b, _ in links.trunks if a in backbone and b in backbone]
         for a, b, _ in links.trunks:
-            for end, other in ((a, b), (b, a)):
-                if end in self._network and end != other:
-                    self._beside[end].append(other)
+            for end, peer in ((a, b), (b, a)):
+                if end in self._network and end != peer:
+                    self._beside[end].append(peer)
         self.backbone = _numbered(components(edges, backbone))
 
     def part_of(self, network: str) -> Callable[[str], int | None]:
-        """Returns a function: switch -> its part; None for a switch that cannot carry the network."""
+        """Return a function that maps a switch to the number of its partition in the network.
+
+        The function returns None for a switch that cannot carry the network.
+        """
         linux, members = self._linux.get(network, ()), self._links.members(network)
         if not linux and not members:
             return self.backbone.get
         import networkx as nx
 
-        joined: nx.Graph = nx.Graph((lan, self.backbone.get(switch, switch)) for switch, lan in members)
+        graph: nx.Graph = nx.Graph((lan, self.backbone.get(switch, switch)) for switch, lan in members)
         for name in linux:
-            joined.add_node(name)
-            joined.add_edges_from((name, other) for other in self._beyond(name))
-        parts = _numbered(nx.connected_components(joined))
+            graph.add_node(name)
+            graph.add_edges_from((name, neighbor) for neighbor in self._beyond(name))
+        parts = _numbered(nx.connected_components(graph))
 
         def part(switch: str) -> int | None:
             number = self.backbone.get(switch)
-            own = parts.get(switch if number is None else number)
-            return number if own is None else -1 - own
+            merged_number = parts.get(switch if number is None else number)
+            return number if merged_number is None else -1 - merged_number
 
         return part
 
     def _beyond(self, linux: str) -> Iterator[str | int]:
-        """Neighbours of a Linux bridge in its network: other ones, and parts of the backbone."""
-        for other in self._beside.get(linux, ()):
-            if other in self.backbone:
-                yield self.backbone[other]
-            elif self._network[other] == self._network[linux]:
-                yield other
+        """Yield the neighbors of a Linux bridge that can carry the bridge's network.
+
+        For another Linux bridge, yield its name. For an Open vSwitch bridge, yield its partition number.
+        """
+        for neighbor in self._beside.get(linux, ()):
+            if neighbor in self.backbone:
+                yield self.backbone[neighbor]
+            elif self._network[neighbor] == self._network[linux]:
+                yield neighbor
 
     def __call__(self, network: str) -> tuple[frozenset[str], ...]:
-        """The parts as sets of node names: endpoints' nodes and their switches.
+        """Return the partitions of a network, each as a set of the names of endpoints and switches.
 
-        One set, or none, where the network is whole. Switches without anything of the network are left out.
+        A fully connected network has at most one partition. An Open vSwitch bridge is listed only if it has
+        an endpoint or an uplink in the network.
         """
-        part, found = self.part_of(network), defaultdict[int, set[str]](set)
+        part, partitions = self.part_of(network), defaultdict[int, set[str]](set)
         for end, switch in self._links.attached.get(network, {}).items():
             number = part(switch)
             if number is not None:
-                found[number].update((split_end(end)[0], switch))
+                partitions[number].update((split_end(end)[0], switch))
         for name in self._linux.get(network, ()):
-            found[part(name) or 0].add(name)
-        return tuple(sorted(map(frozenset, found.values()), key=sorted))
+            partitions[part(name) or 0].add(name)
+        return tuple(sorted(map(frozenset, partitions.values()), key=sorted))
 
     def may_cross_linux_bridges(self, network: str) -> bool:
-        """Whether Linux bridges of the network that are linked to each other have several links out of it.
+        """Return whether the network's frames could cross Linux bridges between two Open vSwitch bridges.
 
-        Only then can its frames run through them from one Open vSwitch bridge to another.
+        Such a path requires a connected group of Linux bridges with several links to Open vSwitch bridges.
         """
         linux = self._linux.get(network, ())
-        edges = ((name, other) for name in linux for other in self._beside[name] if other in linux)
+        edges = ((name, neighbor) for name in linux for neighbor in self._beside[name] if neighbor in linux)
         return any(
-            len({(name, other) for name in group for other in self._beside[name] if other in self.backbone})
+            len(
+                {
+                    (name, neighbor)
+                    for name in group
+                    for neighbor in self._beside[name]
+                    if neighbor in self.backbone
+                }
+            )
             > 1
             for group in components(edges, linux)
         )

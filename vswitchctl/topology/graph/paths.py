@@ -1,21 +1,23 @@
-"""Forwarding paths and spanning trees of each network between its switches. Pure; algorithms by networkx.
+"""Compute the forwarding paths and the spanning tree of each network, using networkx.
 
-A *switch* is an Open vSwitch bridge or a Linux bridge. Unicast to a declared endpoint takes the shortest path
-by cost; broadcast and everything undeclared takes one spanning tree per network, so loops are allowed.
+In this module, a *switch* is an Open vSwitch bridge, a Linux bridge or an overlay. Unicast frames to a
+declared endpoint follow the path with the lowest cost. Broadcasts and frames to undeclared addresses follow
+the network's spanning tree, so a topology may contain loops.
 
-Linux bridges learn MACs by themselves and see no tags, so two rules apply to them: only links of the tree
-reach them, and a tree enters a group of them by one link where it can. Where it cannot (the group joins two
-parts that nothing else joins) the network's unicast follows the tree too, or the Linux bridge would see one
-source on two ports.
+Linux bridges learn MAC addresses and do not handle VLAN tags, so two rules apply. First, frames reach a Linux
+bridge only over links of the tree. Second, the tree enters each connected group of Linux bridges through a
+single link if possible. If the group is the only connection between two parts of the network, the network's
+unicast frames also follow the tree. Otherwise, a Linux bridge would see the same source address on two ports.
 
-An overlay is a switch here, though none exists: its members send to each other directly. So a frame from one
-of them is not flooded to the others, which have it already.
+An overlay is not a real device, because its bridges send to each other directly. A bridge does not flood a
+frame from the overlay back into the overlay, because the other bridges have already received the frame.
 
-A physical LAN joins the switches with an uplink to it: see `physical_lans.py`.
+A physical LAN connects all switches that have an uplink to the LAN. See `physical_lans.py`.
 
-A routed packet changes its network on the bridge where it enters. So the networks of a router have paths from
-every bridge where one of them has an entry. Only unicast takes these, and the trees stay as they are.
-The tree of a network with floating addresses reaches all of them, for they learn from announcements.
+A packet is routed on the first bridge that it enters. Each network of a router therefore has paths from every
+bridge at which any of the router's networks enters. Only unicast frames use these additional paths. If a
+network has virtual IPs, its tree also reaches all of these bridges, because the bridges learn the location of
+a virtual IP from announcements.
 """
 
 from __future__ import annotations
@@ -47,15 +49,18 @@ if TYPE_CHECKING:
     import networkx as nx
 
 Hop = tuple[str, str]
-"""A link between two switches: their names in order."""
+"""A link between two switches, as the sorted pair of their names."""
 
 
 @cache
 def _graph_type() -> type[nx.Graph]:
-    """The class of graphs that go with their last reference. Made with the first: see `_is_one_bridge`.
+    """Return a networkx graph class whose instances are freed without the cyclic garbage collector.
 
-    networkx keeps views in a graph that refer to it. A compile pauses the collector of such cycles, and
-    exempts from it what there is at its end: each added node left some graphs in the daemon's memory.
+    A normal networkx graph caches views that refer back to the graph. The compiler pauses the garbage
+    collector, and afterwards exempts all existing objects from collection. With normal graphs, the daemon
+    would therefore leak some graphs whenever a node is added.
+
+    The class is created on first use, so that importing this module does not import networkx.
     """
     import networkx as nx
 
@@ -67,14 +72,16 @@ def _graph_type() -> type[nx.Graph]:
 
 @dataclass(frozen=True, slots=True)
 class Forwarding:
-    """Forwarding of one network's frames.
+    """The paths along which the frames of one network are forwarded.
 
-    attached: end ('web1:eth0', 'wan0') -> its switch. Without uplinks that carry nothing, see `blocked`.
-    next_hop: (at switch, destination switch or LAN) -> next switch, or the uplink where a LAN is next; for
-    every switch that frames may cross.
-    tree: links of the broadcast tree. carried: links that frames of the network cross. Both as ordered pairs.
-    switches: every switch that carries the network. meshes: overlay -> its members that do.
-    blocked: uplinks to a LAN that their switch reaches by another way.
+    - `attached` maps each endpoint ('web1:eth0') and each unblocked uplink ('wan0') to its switch.
+    - `next_hop` maps (current switch, destination switch or LAN) to the next switch. If the next hop is a
+      LAN, the value is the uplink to that LAN. The mapping covers every switch that frames may cross.
+    - `tree` contains the links of the broadcast tree, as sorted pairs.
+    - `carried` contains all links that the network's frames cross, as sorted pairs.
+    - `switches` contains every switch that carries the network.
+    - `meshes` maps each overlay to its bridges that carry the network.
+    - `blocked` contains the uplinks that are unused because their switch reaches the LAN by another path.
     """
 
     attached: Mapping[str, str]
@@ -86,24 +93,25 @@ class Forwarding:
     blocked: frozenset[str] = frozenset()
 
     def around(self, switch: str) -> Iterator[Neighbour]:
-        """The switches that frames of the network come from and go to."""
+        """Yield the neighboring switches with which `switch` exchanges frames of this network."""
         for a, b in self.carried:
             if switch not in (a, b):
                 continue
-            other = b if a == switch else a
+            peer = b if a == switch else a
             flood = (a, b) in self.tree
-            if other not in self.meshes:
-                yield Neighbour(other, "", flood)
+            if peer not in self.meshes:
+                yield Neighbour(peer, "", flood)
                 continue
-            for member in self.meshes[other]:
+            for member in self.meshes[peer]:
                 if member != switch:
-                    yield Neighbour(member, other, flood and pair(member, other) in self.tree)
+                    yield Neighbour(member, peer, flood and pair(member, peer) in self.tree)
 
 
 class Neighbour(NamedTuple):
     """A switch at the other end of a link.
 
-    mesh: the overlay that joins the two, '' for none. flood: whether broadcast goes there.
+    `mesh` names the overlay through which the switch is reached, and is empty for a direct link. `flood` is
+    true if broadcasts are sent to the switch.
     """
 
     switch: str
@@ -112,7 +120,7 @@ class Neighbour(NamedTuple):
 
 
 def pair(a: str, b: str) -> Hop:
-    """The two ends of a link between switches, in order."""
+    """Return the names of two linked switches as a sorted pair."""
     return (a, b) if a < b else (b, a)
 
 
@@ -120,15 +128,17 @@ def pair(a: str, b: str) -> Hop:
 class Wires:
     """An index of a topology's links, built once for all of its networks.
 
-    attached: network -> end -> switch, for every linked endpoint and uplink.
-    switches: in order, overlays among them.
-    trunks: (switch, switch, cost) of every link between two, in order.
-    routers: network -> the router that it is in; of an outer network see `routing.outer_router`.
-    entries: router -> the Open vSwitch bridges where frames of any of its networks enter.
-    floating: networks with floating addresses.
-    lans: network -> uplink -> the physical LAN that it leads to.
-    failed: tunnels, and (switch, uplink) in order, that carry nothing.
-    network_entries: network -> the Open vSwitch bridges of its endpoints, uplinks and Linux bridges.
+    - `attached` maps a network and one of its linked endpoints or uplinks to the switch at that link.
+    - `switches` contains the sorted names of all bridges and overlays.
+    - `trunks` contains the sorted links between switches, each as (switch, switch, cost).
+    - `routers` maps each network to its router. For the outside network of a NAT router, the value comes from
+      `routing.outer_router`.
+    - `entries` maps each router to the Open vSwitch bridges at which frames of its networks enter.
+    - `floating` contains the networks that have virtual IPs.
+    - `lans` maps a network and one of its uplinks to the physical LAN behind the uplink.
+    - `failed` contains the failed tunnels and uplinks, as sorted pairs of names.
+    - `network_entries` maps each network to the Open vSwitch bridges to which its endpoints, uplinks and
+      Linux bridges are linked.
     """
 
     attached: Mapping[str, Mapping[str, str]]
@@ -146,11 +156,14 @@ class Wires:
     )
 
     def entry_bridges(self, networks: Iterable[str]) -> frozenset[str]:
-        """The Open vSwitch bridges where frames of these networks enter."""
+        """Return the Open vSwitch bridges at which frames of the given networks enter the topology."""
         return frozenset(bridge for network in networks for bridge in self.network_entries.get(network, ()))
 
     def members(self, network: str) -> Mapping[Hop, str]:
-        """(switch, LAN) -> the uplink that joins the two in a network; of several the first that works."""
+        """Map each pair (switch, LAN) of a network to the uplink that connects the switch to the LAN.
+
+        If there are several such uplinks, the first working uplink in name order is chosen.
+        """
         # Cache the result, because the checks call this method once for each uplink of the network.
         if network not in self._members:
             self._members[network] = self._find_members(network)
@@ -168,49 +181,66 @@ class Wires:
 
 
 SWITCHES = frozenset({Bridge, LinuxBridge, Overlay})
-"""Nodes that are switches here. `isinstance` is slow for all others, which are most."""
+"""The node types that count as switches when paths are computed.
+
+A lookup of `type(node)` in this set replaces `isinstance`, which is slow for the many nodes of other types.
+"""
 
 
 def wires(topology: Topology, failed: Failed = frozenset()) -> Wires:
-    """Index the links; reads each once, for any number of networks. failed: what to route around."""
+    """Build the index of a topology's links, reading each link once for all networks.
+
+    `failed` contains the tunnels and uplinks that paths should avoid.
+    """
     nodes = topology.nodes
     attached: dict[str, dict[str, str]] = {network: {} for network in topology.networks}
     entries = defaultdict[str, set[str]](set)
-    known = {name: node for name, node in nodes.items() if type(node) in SWITCHES}
-    switches, trunks = sorted(known), []
+    switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCHES}
+    switches, trunks = sorted(switch_nodes), []
     for link in topology.links:
         a, b = link.ends
-        if a in known and b in known:
+        if a in switch_nodes and b in switch_nodes:
             trunks.append((*pair(a, b), link.cost))
-        for end, other in ((a, b), (b, a)):
-            if other in known:
-                at, networks = known[other], _networks(topology, end)
+        for end, peer in ((a, b), (b, a)):
+            if peer in switch_nodes:
+                switch, networks = switch_nodes[peer], _networks(topology, end)
                 for network in networks:
-                    attached.setdefault(network, {})[end] = other
-                if isinstance(at, Bridge):
-                    beside = known.get(end)
-                    for network in (beside.network,) if isinstance(beside, LinuxBridge) else networks:
-                        entries[network].add(other)
-    routed = {
+                    attached.setdefault(network, {})[end] = peer
+                if isinstance(switch, Bridge):
+                    neighbor = switch_nodes.get(end)
+                    for network in (neighbor.network,) if isinstance(neighbor, LinuxBridge) else networks:
+                        entries[network].add(peer)
+    router_entries = {
         name: frozenset(chain.from_iterable(entries.get(network, ()) for network in networks_of(router)))
         for name, router in topology.routers.items()
     }
     for network, names in sharing_routers(topology).items():
-        routed[outer_router(network)] = frozenset(chain.from_iterable(routed[name] for name in names))
+        router_entries[outer_router(network)] = frozenset(
+            chain.from_iterable(router_entries[name] for name in names)
+        )
     overlays = {name for name in switches if isinstance(nodes[name], Overlay)}
-    joined = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
+    switch_links = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
     floating = frozenset(floating_ranges(topology))
     lans = lans_of(topology, attached)
     return Wires(
-        attached, tuple(switches), joined, routers_of(topology), routed, floating, lans, failed, entries
+        attached,
+        tuple(switches),
+        switch_links,
+        routers_of(topology),
+        router_entries,
+        floating,
+        lans,
+        failed,
+        entries,
     )
 
 
 def _networks(topology: Topology, end: str) -> Collection[str]:
-    """The networks that an endpoint or uplink takes part in."""
+    """Return the networks that an endpoint or an uplink is connected to."""
     name, _, interface_name = end.partition(":")
     node = topology.nodes.get(name)
-    if isinstance(node, (Namespace, Vm)):  # a union of them is examined slowly
+    # `isinstance` is faster with a tuple of classes than with a union type.
+    if isinstance(node, (Namespace, Vm)):
         interface = node.interfaces.get(interface_name)
         return () if interface is None else (interface.network,)
     if isinstance(node, Uplink):
@@ -219,7 +249,7 @@ def _networks(topology: Topology, end: str) -> Collection[str]:
 
 
 def segment(topology: Topology, network: str, links: Wires | None = None) -> nx.Graph:
-    """The switches and LANs that may carry the network and the links between them; edges carry `cost`."""
+    """Return the graph of the switches and LANs that may carry the network. Each edge has a `cost`."""
     links = links or wires(topology)
     graph = _graph_type()()
     for name in links.switches:
@@ -238,10 +268,11 @@ def segment(topology: Topology, network: str, links: Wires | None = None) -> nx.
 def forwarding(
     topology: Topology, network: str, links: Wires | None = None, further: Collection[str] = ()
 ) -> Forwarding:
-    """Paths and tree of one network. Deterministic: equal topologies give equal results.
+    """Compute the unicast paths and the broadcast tree of one network.
 
-    links: `wires(topology)`, for callers with several networks. further: switches that carry the network
-    though nothing of it is there.
+    Equal topologies always give equal results. To avoid indexing the links again for each network, pass the
+    result of `wires(topology)` as `links`. `further` lists additional switches that must carry the network
+    although they have no endpoint in the network.
     """
     links = links or wires(topology)
     attached = links.attached.get(network, {})
@@ -252,18 +283,24 @@ def forwarding(
     graph = segment(topology, network, links)
     uplinks, lans = links.members(network), set(filter(is_lan, graph))
     forest = _spanning_forest(graph)
-    used = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
-    blocked = links.lans.get(network, {}).keys() - used
+    used_uplinks = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
+    blocked = links.lans.get(network, {}).keys() - used_uplinks
     receiving = {*further, *lans, *(entries if network in links.floating else ())}
     tree = _prune(forest, {*attached.values(), *receiving, *(_gateways_of_linux(forest) if entries else ())})
     paths = tree if _linux_transit(tree, graph) else _unicast_graph(graph, tree, forest)
     hops = _next_hops(paths, {*tree, *entries}, sorted({*attached.values(), *lans, *_linux(graph, tree)}))
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
-    carried = flooded | {pair(at, to) for (at, _), to in hops.items() if lans.isdisjoint((at, to))}
+    carried = flooded | {
+        pair(switch, next_hop)
+        for (switch, _), next_hop in hops.items()
+        if lans.isdisjoint((switch, next_hop))
+    }
     meshes = _meshes(topology, carried)
-    switches = set(tree) | {at for at, _ in hops} | set(hops.values())
+    switches = set(tree) | {switch for switch, _ in hops} | set(hops.values())
     return Forwarding(
-        attached={end: at for end, at in attached.items() if end not in blocked} if blocked else attached,
+        attached={end: switch for end, switch in attached.items() if end not in blocked}
+        if blocked
+        else attached,
         next_hop=_past(hops, meshes, uplinks) if meshes or lans else hops,
         tree=flooded,
         carried=carried,
@@ -274,42 +311,45 @@ def forwarding(
 
 
 def _is_one_bridge(topology: Topology, links: Wires) -> bool:
-    """Whether an Open vSwitch bridge is the only switch.
+    """Return whether the topology's only switch is a single Open vSwitch bridge.
 
-    Then no graph is needed, and a daemon need not import networkx when it starts: so `nx` is not asked for
-    anything where this module is imported.
+    Such a topology needs no graph, so the daemon can start without importing networkx. For this reason, the
+    module must not use networkx at import time.
     """
     return len(links.switches) == 1 and isinstance(topology.nodes[links.switches[0]], Bridge)
 
 
 def entries(topology: Topology, network: str, links: Wires) -> Mapping[str, frozenset[str]]:
-    """Switch -> the uplinks by which the network's frames from there enter physical LANs."""
+    """Map each switch to the uplinks through which its frames of this network reach physical LANs."""
     forest = _spanning_forest(segment(topology, network, links))
-    part, found = parts(forest), defaultdict[int, set[str]](set)
+    part, uplinks_by_part = parts(forest), defaultdict[int, set[str]](set)
     for (switch, lan), uplink in links.members(network).items():
         if forest.has_edge(switch, lan):
-            found[part[switch]].add(uplink)
-    return {switch: frozenset(found[number]) for switch, number in part.items()}
+            uplinks_by_part[part[switch]].add(uplink)
+    return {switch: frozenset(uplinks_by_part[number]) for switch, number in part.items()}
 
 
 def _meshes(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
-    """Overlay -> its members, of those that frames cross."""
+    """Map each overlay to the bridges that are linked to the overlay by a link in `carried`."""
     members: dict[str, list[str]] = defaultdict(list)
     for a, b in carried:
-        for name, other in ((a, b), (b, a)):
+        for name, member in ((a, b), (b, a)):
             if isinstance(topology.nodes[name], Overlay):
-                members[name].append(other)
+                members[name].append(member)
     return {name: tuple(sorted(members[name])) for name in sorted(members)}
 
 
 def _past(
     hops: Mapping[Hop, str], meshes: Mapping[str, object], uplinks: Mapping[Hop, str]
 ) -> dict[Hop, str]:
-    """Next hops by port: the member behind an overlay, and the uplink to a LAN."""
+    """Replace the overlays and LANs in a next-hop table with next hops that correspond to real ports.
+
+    An overlay is replaced with the next bridge on the path. A LAN is replaced with the uplink to that LAN.
+    """
     return {
-        (at, to): hops[hop, to] if hop in meshes else uplinks.get((at, hop), hop)
-        for (at, to), hop in hops.items()
-        if at not in meshes and not is_lan(at)
+        (switch, destination): hops[hop, destination] if hop in meshes else uplinks.get((switch, hop), hop)
+        for (switch, destination), hop in hops.items()
+        if switch not in meshes and not is_lan(switch)
     }
 
 
@@ -318,12 +358,15 @@ def _linux(graph: nx.Graph, among: nx.Graph) -> set[str]:
 
 
 def _gateways_of_linux(forest: nx.Graph) -> set[str]:
-    """The Open vSwitch bridges beside Linux bridges: hosts behind these have their gateway there."""
-    return {other for name in _linux(forest, forest) for other in forest.neighbors(name)}
+    """Return the neighbors of all Linux bridges in the spanning forest.
+
+    A neighboring Open vSwitch bridge acts as the gateway for the devices behind a Linux bridge.
+    """
+    return {neighbor for name in _linux(forest, forest) for neighbor in forest.neighbors(name)}
 
 
 def _spanning_forest(graph: nx.Graph) -> nx.Graph:
-    """Cheapest spanning forest in which a LAN is the first choice and a link to a Linux bridge the last."""
+    """Return a minimum spanning forest that prefers physical LANs and avoids links to Linux bridges."""
     penalty = 1 + sum(cost for _, _, cost in graph.edges(data="cost"))
     weighted = _graph_type()()
     weighted.add_nodes_from(graph.nodes(data=True))
@@ -336,36 +379,43 @@ def _spanning_forest(graph: nx.Graph) -> nx.Graph:
 
 
 def _prune(forest: nx.Graph, attached: set[str]) -> nx.Graph:
-    """Remove branches without receivers: frames are not flooded there."""
+    """Return a copy of the spanning forest without the branches that lead to no receiver of broadcasts."""
     tree = _graph_type()(forest)
-    stale = [n for n in tree if tree.degree(n) <= 1]
-    while stale:
-        name = stale.pop()
+    leaves = [name for name in tree if tree.degree(name) <= 1]
+    while leaves:
+        name = leaves.pop()
         if name not in tree or name in attached or tree.nodes[name]["linux"] or tree.degree(name) > 1:
             continue
-        stale.extend(tree.neighbors(name))
+        leaves.extend(tree.neighbors(name))
         tree.remove_node(name)
     return tree
 
 
 def joins_by_linux_bridges(topology: Topology, network: str, links: Wires) -> bool:
-    """Whether the network's tree has Linux bridges in transit, and not only at its edge."""
+    """Return whether the network's spanning tree connects Open vSwitch bridges through Linux bridges."""
     graph = segment(topology, network, links)
     tree = _prune(_spanning_forest(graph), set(links.attached.get(network, {}).values()))
     return _linux_transit(tree, graph)
 
 
 def _linux_transit(tree: nx.Graph, graph: nx.Graph) -> bool:
-    """Whether some group of Linux bridges joins Open vSwitch bridges by more than one link of the tree."""
+    """Return whether a connected group of Linux bridges has several tree links to Open vSwitch bridges."""
     linux = _linux(graph, tree)
     import networkx as nx
 
     groups = nx.connected_components(tree.subgraph(linux))
-    return any(sum(n not in linux for name in group for n in tree.neighbors(name)) > 1 for group in groups)
+    return any(
+        sum(neighbor not in linux for name in group for neighbor in tree.neighbors(name)) > 1
+        for group in groups
+    )
 
 
 def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph:
-    """The links of the tree, and those between Open vSwitch bridges that no LAN of the forest separates."""
+    """Return the graph of the links that unicast frames may use.
+
+    The graph contains all links of the broadcast tree. The graph also contains each link between two Open
+    vSwitch bridges, unless the spanning forest connects these bridges through a physical LAN.
+    """
     linux, part = _linux(graph, graph), parts(forest)
     paths = _graph_type()()
     paths.add_nodes_from(graph)
@@ -380,17 +430,20 @@ def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Grap
 def _next_hops(
     paths: nx.Graph, sources: Iterable[str], destinations: list[str]
 ) -> dict[tuple[str, str], str]:
-    """Next hops from every source to every destination, along shortest paths, ties by name."""
+    """Return the next hops along the shortest paths from every source to every destination.
+
+    If several paths have the same cost, the next hop whose name sorts first is chosen.
+    """
     hops: dict[tuple[str, str], str] = {}
     import networkx as nx
 
     for destination in destinations:
-        before, _ = nx.dijkstra_predecessor_and_distance(paths, destination, weight="cost")
-        walk = [name for name in sorted(sources) if name in before and name != destination]
-        while walk:
-            at = walk.pop()
-            if at == destination or (at, destination) in hops:
+        predecessors, _ = nx.dijkstra_predecessor_and_distance(paths, destination, weight="cost")
+        pending = [name for name in sorted(sources) if name in predecessors and name != destination]
+        while pending:
+            switch = pending.pop()
+            if switch == destination or (switch, destination) in hops:
                 continue
-            hops[at, destination] = min(before[at])
-            walk.append(hops[at, destination])
+            hops[switch, destination] = min(predecessors[switch])
+            pending.append(hops[switch, destination])
     return hops

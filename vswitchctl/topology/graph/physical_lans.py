@@ -1,10 +1,12 @@
-"""Physical LANs behind uplinks, as vertices of each network's graph. Pure.
+"""Represent the physical LANs behind uplinks as vertices in each network's graph.
 
-A LAN joins all switches with an uplink to it, and a frame that is sent to it once reaches them all. Physical
-switches learn on which port a MAC address is, so all frames of one source have to enter a LAN at one switch.
-So the links of a network's spanning tree decide more here than elsewhere: without the LANs, the tree falls
-into parts, each with one uplink to a LAN. Unicast stays in a part, on any of its links, or leaves it by that
-uplink.
+A LAN connects all switches that have an uplink to the LAN, so a frame that is sent once can reach all of
+these switches. Physical switches learn the port of each MAC address. All frames from one source must
+therefore enter a LAN through the same uplink.
+
+For this reason, the spanning tree also restricts unicast paths. Removing the LANs splits the tree into parts,
+and each part has at most one uplink to each LAN. A unicast frame may use any link inside a part, but can
+leave the part only through such an uplink.
 """
 
 from __future__ import annotations
@@ -21,21 +23,21 @@ if TYPE_CHECKING:
     import networkx as nx
 
 Lans = Mapping[str, Mapping[str, str]]
-"""Network -> uplink -> the LAN that it leads to, by its vertex: see `is_lan`."""
+"""A nested mapping from a network and an uplink to the graph vertex of the uplink's physical LAN."""
 
 
 def is_lan(vertex: str) -> bool:
-    """Whether a vertex of a network's graph is a LAN. No node has a name with a colon."""
+    """Return whether a vertex of a network's graph is a LAN. Only the names of LANs contain a colon."""
     return ":" in vertex
 
 
 def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> Lans:
-    """The LAN of every linked uplink that other uplinks may share it with.
+    """Return the physical LAN of each linked uplink that may share its LAN with other uplinks.
 
-    attached: network -> uplink -> its switch. Uplinks that name no LAN share one where several hosts have the
-    same VLAN tag for a network.
+    `attached` maps a network and an uplink to the uplink's switch. Uplinks without the key `lan` are assumed
+    to share a LAN if they are on several hosts and use the same VLAN tag for a network.
     """
-    found = defaultdict[str, dict[str, str]](dict)
+    lans = defaultdict[str, dict[str, str]](dict)
     tagged = defaultdict[tuple[str, int], list[str]](list)
     for name, node in topology.nodes.items():
         if not isinstance(node, Uplink) or node.lan == SEPARATE:
@@ -44,25 +46,27 @@ def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> La
             if name not in attached.get(network, {}):
                 continue
             if node.lan is not None:
-                found[network][name] = f"lan:{node.lan}"
+                lans[network][name] = f"lan:{node.lan}"
             elif network in node.trunk:
                 tagged[network, node.trunk[network]].append(name)
     shared = {key: names for key, names in tagged.items() if len(names) > 1}
     places = placement(topology) if shared else {}
     for (network, vlan), names in shared.items():
         if len({places.get(attached[network][name]) for name in names}) > 1:
-            found[network] |= dict.fromkeys(names, f"vlan:{vlan}")
-    return found
+            lans[network] |= dict.fromkeys(names, f"vlan:{vlan}")
+    return lans
 
 
 def networks_of(uplink: Uplink) -> Collection[str]:
-    """The networks that an uplink carries."""
+    """Return the networks that an uplink carries."""
     return dict.fromkeys(chain([uplink.network] if uplink.network else [], uplink.trunk))
 
 
 def parts(forest: nx.Graph) -> Mapping[str, int]:
-    """Switch -> number of its part of the spanning forest without the LANs."""
-    without = forest.subgraph([name for name in forest if not is_lan(name)])
+    """Map each switch to the number of its connected component after the LANs are removed from the forest."""
+    without_lans = forest.subgraph([name for name in forest if not is_lan(name)])
     import networkx as nx
 
-    return {name: number for number, part in enumerate(nx.connected_components(without)) for name in part}
+    return {
+        name: number for number, part in enumerate(nx.connected_components(without_lans)) for name in part
+    }
