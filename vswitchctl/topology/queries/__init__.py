@@ -1,1 +1,1 @@
-"""Read-only queries of a topology document, which the engines and several features share."""
+"""Read-only queries of a topology that several packages and features share."""

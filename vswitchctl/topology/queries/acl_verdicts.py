@@ -1,6 +1,8 @@
-"""Evaluates ACLs for a packet that opens a connection, and for its reply: the verdict and the rule. Pure.
+"""Evaluate ACLs for the first packet of a connection and for its reply.
 
-Addresses are matched with peers once for each address, as bits; a ruling is then a walk over numbers.
+Each result contains the verdict and the matching rule. For speed, each peer (the remote side that a rule
+matches) is assigned one bit. An address is converted once to the bit mask of the peers that contain the
+address. Evaluating a rule then only compares numbers.
 """
 
 from __future__ import annotations
@@ -26,17 +28,21 @@ from vswitchctl.topology.queries.traffic_classes import (
 from vswitchctl.topology.queries.vm_references import peer_ends
 
 BITS = {4: 32, 6: 128}
-"""IP version -> bits of an address."""
+"""The length of an address in bits, for each IP version."""
 
 OPENED = (ICMP, ICMPV6, TCP)
-"""Protocols with packets that are only replies: to conntrack they open no connection."""
+"""The protocols for which conntrack never treats a reply packet as the start of a new connection."""
 
 Acls = tuple[str, ...]
-"""The ACLs of an interface, in its order."""
+"""The names of an interface's ACLs, in the order in which the interface lists them."""
 
 
 class Ruling(NamedTuple):
-    """A verdict. acl, rule: the matched rule, '' and 0: none. tracked: conntrack has the connection then."""
+    """The verdict of an interface's ACLs on one packet.
+
+    `acl` and `rule` identify the rule that decided, and are '' and 0 if no rule decided. `tracked` is true if
+    conntrack has an entry for the connection after this packet.
+    """
 
     passes: bool
     acl: str = ""
@@ -45,13 +51,13 @@ class Ruling(NamedTuple):
 
 
 class Prefixes:
-    """Sets of addresses, as subnets by length."""
+    """A set of IP subnets, indexed by IP version and prefix length."""
 
     def __init__(self) -> None:
         self._lengths: dict[tuple[int, int], set[int]] = {}
 
     def add(self, text: str) -> None:
-        """'10.1.0.0/24', or one address."""
+        """Add a subnet, such as '10.1.0.0/24', or a single address to the set."""
         address, _, length = text.partition("/")
         version, number = parsed(address)
         self.put(version, number, int(length) if length else BITS[version])
@@ -60,21 +66,28 @@ class Prefixes:
         self._lengths.setdefault((version, length), set()).add(number >> (BITS[version] - length))
 
     def find(self, version: int, address: int) -> Iterator[tuple[int, int]]:
-        """(length, its first bits) of every subnet that contains the address."""
+        """Yield (prefix length, prefix bits) for each subnet that contains the address."""
         bits = BITS[version]
-        for (of, length), found in self._lengths.items():
-            if of == version and address >> (bits - length) in found:
+        for (prefix_version, length), prefixes in self._lengths.items():
+            if prefix_version == version and address >> (bits - length) in prefixes:
                 yield length, address >> (bits - length)
 
 
 def parsed(address: str) -> tuple[int, int]:
-    """(IP version, number) of an address. `ipaddress` would take most of the time for a thousand."""
+    """Parse an IP address into (IP version, integer value).
+
+    The function avoids the `ipaddress` module, which would dominate the run time for a thousand addresses.
+    """
     version, family = (6, AF_INET6) if ":" in address else (4, AF_INET)
     return version, int.from_bytes(inet_pton(family, address.partition("%")[0]), "big")
 
 
 class _Rule(NamedTuple):
-    """A rule as numbers. peer: a bit; 0: any. versions: IP versions that it can match."""
+    """An ACL rule, converted to numbers for fast matching.
+
+    `peer` is the bit that represents the rule's remote addresses, or 0 if the rule matches any address.
+    `versions` contains the IP versions that the rule can match.
+    """
 
     acl: str
     number: int
@@ -88,7 +101,10 @@ class _Rule(NamedTuple):
 
 
 class Rulings:
-    """Evaluates the ACLs of one topology; caches verdicts for all endpoints that its rules treat alike."""
+    """An evaluator for the ACLs of one topology.
+
+    Verdicts are cached. Endpoints that the rules treat identically share the same cache entries.
+    """
 
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
@@ -103,7 +119,7 @@ class Rulings:
             self._masks[acls] = sum({rule.peer for rule in rules})
 
     def bits(self, version: int, address: int) -> int:
-        """The peers that include the address, as bits."""
+        """Return a bit mask with one bit for each ACL peer (such as a group) that contains the address."""
         return sum(
             bit
             for bit, prefixes in self._peers.values()
@@ -111,11 +127,17 @@ class Rulings:
         )
 
     def opens(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int) -> Ruling:
-        """The verdict on the first packet. peer: the bits of the other end's address."""
+        """Return the verdict on the first packet of a connection.
+
+        `peer` is the bit mask that the method `bits` returns for the remote address.
+        """
         return self._cached(acls, traffic, inward, False, peer, False)
 
     def answers(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int, tracked: bool) -> Ruling:
-        """The verdict on the reply. tracked: from the ruling on the first packet at this interface."""
+        """Return the verdict on the reply packet of a connection.
+
+        `tracked` is true if the first packet created a conntrack entry at this interface.
+        """
         return self._cached(acls, traffic, inward, True, peer, tracked)
 
     def _cached(
@@ -124,11 +146,11 @@ class Rulings:
         if not acls:
             return Ruling(True)
         key = acls, traffic, inward, back, peer & self._masks[acls], tracked
-        found = self._known.get(key)
-        if found is None:
+        ruling = self._known.get(key)
+        if ruling is None:
             rules = self._rules[acls, "in" if inward else "out"]
-            found = self._known[key] = _ruling(rules, traffic, peer, back=back, tracked=tracked)
-        return found
+            ruling = self._known[key] = _ruling(rules, traffic, peer, back=back, tracked=tracked)
+        return ruling
 
     def _compiled(self, acls: Acls, direction: str) -> Iterator[_Rule]:
         for acl in acls:
@@ -158,7 +180,11 @@ class Rulings:
         return self._peers[peer][0]
 
     def _subnets(self, peer: Peer) -> Iterator[str]:
-        """Addresses of a peer. An interface without any is matched by MAC, which no IP packet here has."""
+        """Yield the subnets and IP addresses that the peer of an ACL rule matches.
+
+        Rules match an interface without IP addresses by its MAC address. Such an interface is skipped,
+        because this module evaluates no IP packets from or to the interface.
+        """
         topology = self._topology
         if peer.cidr is not None:
             yield peer.cidr
@@ -176,17 +202,21 @@ class Rulings:
 
 
 def _ruling(rules: tuple[_Rule, ...], traffic: Traffic, peer: int, *, back: bool, tracked: bool) -> Ruling:
-    """Stateless rules come first, without conntrack; replies of tracked connections pass."""
+    """Return the verdict of the rules on one packet. `back` is true if the packet is a reply.
+
+    If the first matching rule is stateless, that rule decides without conntrack. Otherwise, a reply is always
+    allowed if its connection is tracked.
+    """
     if not traffic.version:
         return Ruling(not rules)
-    first = next((rule for rule in rules if _matches(rule, traffic, peer, back)), None)
-    if first is not None and not first.stateful:
-        return Ruling(first.allow, first.acl, first.number)
+    first_match = next((rule for rule in rules if _matches(rule, traffic, peer, back)), None)
+    if first_match is not None and not first_match.stateful:
+        return Ruling(first_match.allow, first_match.acl, first_match.number)
     if not rules or (back and tracked):
         return Ruling(True, tracked=True)
-    if first is None or (back and traffic.protocol in OPENED):
+    if first_match is None or (back and traffic.protocol in OPENED):
         return Ruling(False)
-    return Ruling(first.allow, first.acl, first.number, tracked=first.allow)
+    return Ruling(first_match.allow, first_match.acl, first_match.number, tracked=first_match.allow)
 
 
 def _matches(rule: _Rule, traffic: Traffic, peer: int, back: bool) -> bool:

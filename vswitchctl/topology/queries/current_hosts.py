@@ -1,7 +1,7 @@
-"""Current hosts of virtual machines and namespaces that migrated from the host in their file. Pure.
+"""Find the current hosts of the VMs and namespaces that have migrated away from their declared hosts.
 
-A host hands a machine over; none can take one. So the certificate of one host alone is not enough to redirect
-another host's traffic.
+Only the source host can record a migration, so a host cannot claim a VM for itself. The certificate of one
+host is therefore not enough to redirect the traffic of another host.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ from vswitchctl.model.topology import (
 
 
 class _Moved(NamedTuple):
-    """The layout after migrations. declared: entity of a moved link -> that of the link in the file.
+    """The nodes and links of a topology after the recorded migrations are applied.
 
-    former, moves: see `Stored`.
+    `declared` maps the entity path of each moved link to the path of the original link in the file. `former`
+    contains a pair (endpoint, previous bridge) for each migrated endpoint. `moves` contains the migrations.
     """
 
     nodes: Mapping[str, Node]
@@ -45,7 +46,11 @@ class _Moved(NamedTuple):
 
 
 class Relocation:
-    """As `relocated`. Where only the policy changed, the layout is the same objects, and is not compiled."""
+    """A callable that applies the recorded migrations to a topology, and caches the result.
+
+    If only ACLs and groups have changed, the result reuses the previous node and link objects. The compiler
+    then does not process the nodes and links again.
+    """
 
     def __init__(self) -> None:
         self._moved = Latest(_moved, lambda topology, moves: (*layout_parts(topology), moves))
@@ -59,123 +64,140 @@ class Relocation:
             return stored
         changed = stored.topology.model_copy(update={"links": moved.links, "nodes": moved.nodes})
         lines = {entity: stored.source(declared) or "" for entity, declared in moved.declared.items()}
-        sources = ChainMap(lines, cast(dict[str, str], stored.sources))  # only the first would be written
+        # The cast to dict is safe, because a ChainMap writes only to its first mapping.
+        sources = ChainMap(lines, cast(dict[str, str], stored.sources))
         return replace(stored, topology=changed, sources=sources, moves=moved.moves)
 
 
 def relocated(stored: Stored, moves: Iterable[Move]) -> Stored:
-    """The topology with each node at a bridge of its current host, and the bridges that it came from."""
+    """Return the stored topology with each migrated node linked to a bridge of its current host.
+
+    The field `former` of the result lists the bridges that the nodes have left.
+    """
     return Relocation()(stored, tuple(moves))
 
 
 def _moved(topology: Topology, moves: Iterable[Move]) -> _Moved:
-    found = defaultdict[str, list[Move]](list)
+    moves_by_node = defaultdict[str, list[Move]](list)
     for move in moves:
         if may_move(topology.nodes.get(move.node)):
-            found[move.node].append(move)
+            moves_by_node[move.node].append(move)
     places = placement(topology)
     stand_in = StandIns(topology)
     links, declared, former = list(topology.links), dict[str, str](), set[tuple[str, str]]()
     nodes = dict(topology.nodes)
     for number, link in enumerate(links):
-        for end, other in link.ways:
+        for end, switch in link.ways:
             node = split_end(end)[0]
-            if node not in found:
+            if node not in moves_by_node:
                 continue
-            host = whereabouts(found[node], places.get(node, ""), other)
-            came = max((move.number, move.host) for move in found[node])[1]
-            left = None if came == host else stand_in(other, came)
-            if left is not None:
-                former.add((end, left))
-            bridge = None if host == places.get(node) else stand_in(other, host)
+            host = whereabouts(moves_by_node[node], places.get(node, ""), switch)
+            source_host = max((move.number, move.host) for move in moves_by_node[node])[1]
+            former_bridge = None if source_host == host else stand_in(switch, source_host)
+            if former_bridge is not None:
+                former.add((end, former_bridge))
+            bridge = None if host == places.get(node) else stand_in(switch, host)
             if bridge is not None:
                 links[number] = moved = link.model_copy(update={"ends": (end, bridge)})
                 declared[f"links/{link_name(moved)}"] = f"links/{link_name(link)}"
-                guest = nodes[node]
-                if may_move(guest) and guest.host is not None:
-                    nodes[node] = guest.model_copy(update={"host": host})
-    known = tuple(move for some in found.values() for move in some)
-    return _Moved(nodes, tuple(links), declared, frozenset(former), known)
+                endpoint = nodes[node]
+                if may_move(endpoint) and endpoint.host is not None:
+                    nodes[node] = endpoint.model_copy(update={"host": host})
+    all_moves = tuple(move for node_moves in moves_by_node.values() for move in node_moves)
+    return _Moved(nodes, tuple(links), declared, frozenset(former), all_moves)
 
 
 def whereabouts(moves: Iterable[Move], home: str, base: str) -> str:
-    """A node's host: the target of the last hand-over by a host that had it. home, base: by the file."""
+    """Return the current host of a node, which is the destination of the node's last valid migration.
+
+    A migration is valid only if the reporting host has had the node at some time. `home` and `base` are the
+    host and the bridge that the topology file declares for the node.
+    """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     if not valid:
         return home
     import networkx as nx
 
-    handed = nx.DiGraph((move.host, move.to) for move in valid)
-    had = {home, *(nx.descendants(handed, home) if home in handed else ())}
-    return next((move.to for move in valid if move.host in had), home)
+    migrations = nx.DiGraph((move.host, move.to) for move in valid)
+    visited_hosts = {home, *(nx.descendants(migrations, home) if home in migrations else ())}
+    return next((move.to for move in valid if move.host in visited_hosts), home)
 
 
 def bases(topology: Topology) -> Mapping[str, str]:
-    """Node -> the switch that it is linked to in the file, the first where there are several."""
-    found = dict[str, str]()
+    """Map each node to the first switch to which the topology file links the node."""
+    switches = dict[str, str]()
     for link in topology.links:
-        for end, other in link.ways:
-            found.setdefault(split_end(end)[0], other)
-    return found
+        for end, peer in link.ways:
+            switches.setdefault(split_end(end)[0], peer)
+    return switches
 
 
 class StandIns:
-    """The bridges that replace one another for a migrated node. The topology is read once."""
+    """An index that finds the bridge which a migrating node will use on its destination host."""
 
     def __init__(self, topology: Topology) -> None:
         self._bridges = defaultdict[str | None, list[str]](list)
         self._meshes = defaultdict[str, set[str]](set)
         places, meshes = placement(topology), dict[str, str]()
         for name, node in topology.nodes.items():
-            if type(node) is Bridge:  # `isinstance` is slow for others
+            # Comparing the type is faster than `isinstance` for nodes that are not bridges.
+            if type(node) is Bridge:
                 self._bridges[places.get(name)].append(name)
             elif type(node) is Overlay:
                 meshes[name] = name
             elif type(node) is Uplink and node.lan not in (None, SEPARATE):
                 meshes[name] = node.lan or ""
         for link in topology.links:
-            for end, other in link.ways:
-                if other in meshes:
-                    self._meshes[end].add(meshes[other])
+            for end, peer in link.ways:
+                if peer in meshes:
+                    self._meshes[end].add(meshes[peer])
 
     def __call__(self, bridge: str, host: str) -> str | None:
-        """The bridge of another host that replaces this one.
+        """Return the bridge on `host` that replaces `bridge` when a node migrates to that host.
 
-        It is in the same overlay or on the same LAN, else the only one there is; None where that leaves none
-        or a choice.
+        The candidates are the host's bridges that share an overlay or a LAN with `bridge`. If there is no
+        such bridge, all bridges of the host are candidates. Return None unless there is exactly one
+        candidate.
         """
-        there = self._bridges[host]
-        chosen = [name for name in there if not self._meshes[name].isdisjoint(self._meshes[bridge])] or there
-        return chosen[0] if len(chosen) == 1 else None
+        host_bridges = self._bridges[host]
+        candidates = [
+            name for name in host_bridges if not self._meshes[name].isdisjoint(self._meshes[bridge])
+        ] or host_bridges
+        return candidates[0] if len(candidates) == 1 else None
 
 
 def destinations(topology: Topology, node: str) -> frozenset[str]:
-    """Hosts that a node can migrate to: with a bridge for each of its links; its current one included."""
+    """Return the hosts to which a node can migrate, including the node's current host.
+
+    A host qualifies if it has a suitable bridge for each link of the node.
+    """
     stand_in = StandIns(topology)
-    switches = [other for _, other, _ in links_of(topology, node)]
-    return frozenset(host for host in topology.hosts if all(stand_in(one, host) for one in switches))
+    switches = [switch for _, switch, _ in links_of(topology, node)]
+    return frozenset(host for host in topology.hosts if all(stand_in(switch, host) for switch in switches))
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
-    """`here`, the part of a topology on this host, with all VMs that may migrate here, and their NICs.
+    """Add all VMs that may migrate to this host to `here`, the host's part of the topology.
 
-    A VM's TAP exists before it runs: then its port is made, and carries nothing until the switch-over.
+    Return the extended topology and the names of the added interfaces. The TAP device of a migrating VM
+    exists on the destination before the VM runs there. The daemon creates the VM's port at that time, and the
+    port carries no traffic until the VM switches hosts.
     """
     if host not in topology.hosts:
         return here, frozenset()
     stand_in = StandIns(topology)
-    links, nodes, coming = [], {}, set[str]()
+    links, nodes, incoming_ends = [], {}, set[str]()
     for link in topology.links:
-        for end, other in link.ways:
+        for end, switch in link.ways:
             node = topology.nodes.get(split_end(end)[0])
             if not isinstance(node, Vm) or split_end(end)[0] in here.nodes:
                 continue
-            bridge = stand_in(other, host)
+            bridge = stand_in(switch, host)
             if bridge is not None:
                 links.append(link.model_copy(update={"ends": (end, bridge)}))
                 nodes[split_end(end)[0]] = node
-                coming.add(end)
-    if not coming:
+                incoming_ends.add(end)
+    if not incoming_ends:
         return here, frozenset()
     changed = {"nodes": {**here.nodes, **nodes}, "links": (*here.links, *links)}
-    return here.model_copy(update=changed), frozenset(coming)
+    return here.model_copy(update=changed), frozenset(incoming_ends)

@@ -1,6 +1,6 @@
-"""What a network's DHCP and DNS service answers: its own addresses, reservations, names. Pure.
+"""Compute the server addresses, reservations and host names of each network's DHCP and DNS service.
 
-Every host serves the same from the topology alone, so there are no leases to share.
+Every host derives the same data from the topology, so the hosts do not need to share leases.
 """
 
 from __future__ import annotations
@@ -18,19 +18,29 @@ from vswitchctl.topology.queries.nat import outer_addresses, sharing_routers
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
 
 MIN_IPV6_PREFIX: Final = 64
-"""dnsmasq does not start with a shorter prefix in a DHCPv6 range (dnsmasq(8), --dhcp-range)."""
+"""The shortest prefix length that dnsmasq accepts in a DHCPv6 range.
+
+With a shorter prefix, dnsmasq does not start. See --dhcp-range in dnsmasq(8).
+"""
 
 MAX_IPV6_LEASES: Final = 16
-"""This many addresses always fit into a reservation, which dnsmasq reads as a line of 1,024 characters."""
+"""The maximum number of IPv6 addresses in one DHCP reservation.
+
+dnsmasq reads a reservation as one line of at most 1,024 characters, which always has room for this number.
+"""
 
 MAX_LABEL_LENGTH: Final = 63
-"""RFC 1035 section 2.3.4. dnsmasq ignores a reservation with a longer host name."""
+"""The maximum length of a DNS label (RFC 1035 section 2.3.4).
+
+dnsmasq ignores a reservation with a longer host name.
+"""
 
 
 class Reservation(NamedTuple):
-    """An endpoint with the addresses that it always gets. name: its host name, '' where another has it.
+    """A DHCP reservation, which gives an endpoint fixed addresses.
 
-    options: what it gets beside them.
+    `name` is the endpoint's host name, and is empty if another node already uses that name. `options`
+    contains the endpoint's own DHCP settings.
     """
 
     end: str
@@ -41,7 +51,10 @@ class Reservation(NamedTuple):
 
 
 class ServiceAddress(NamedTuple):
-    """An address of the service in a subnet. routed: the gateway's, which the switch itself answers for."""
+    """The address of the DHCP and DNS service in one subnet.
+
+    `routed` is true if the service shares the gateway's address. The switch itself replies for that address.
+    """
 
     address: AnyAddress
     subnet: AnyNetwork
@@ -52,23 +65,26 @@ class ServiceAddress(NamedTuple):
 
 
 def reservations(topology: Topology) -> dict[str, tuple[Reservation, ...]]:
-    """Network with `dhcp` -> its endpoints on all hosts, in the document's order."""
-    found: dict[str, list[Reservation]] = {
+    """Map each network with `dhcp` to the reservations of its endpoints on all hosts, in file order."""
+    by_network: dict[str, list[Reservation]] = {
         name: [] for name, network in topology.networks.items() if network.dhcp is not None
     }
-    named: dict[str, dict[str, str]] = {name: {} for name in found}
-    for end, interface in topology.endpoints().items() if found else ():
-        if interface.network in found:
+    name_owners: dict[str, dict[str, str]] = {name: {} for name in by_network}
+    for end, interface in topology.endpoints().items() if by_network else ():
+        if interface.network in by_network:
             node = split_end(end)[0]
             name = host_name(node)
-            name = name if named[interface.network].setdefault(name, node) == node else ""
-            mac, addresses = topology.endpoint_mac(end), tuple(ip_interface(one).ip for one in interface.ip)
-            found[interface.network].append(Reservation(end, name, mac, addresses, interface.dhcp))
-    return {name: tuple(ends) for name, ends in found.items()}
+            name = name if name_owners[interface.network].setdefault(name, node) == node else ""
+            mac, addresses = topology.endpoint_mac(end), tuple(ip_interface(text).ip for text in interface.ip)
+            by_network[interface.network].append(Reservation(end, name, mac, addresses, interface.dhcp))
+    return {name: tuple(entries) for name, entries in by_network.items()}
 
 
 def dhcp_settings(topology: Topology) -> Iterator[tuple[tuple[str, ...], str, ClientDhcp]]:
-    """Yield the path, the network and the value of every key `dhcp`. A network precedes its clients."""
+    """Yield (path, network name, settings) for every `dhcp` key in the topology.
+
+    The settings of a network come before the settings of its port groups and interfaces.
+    """
     for name, network in topology.networks.items():
         if network.dhcp is not None:
             yield ("networks", name, "dhcp"), name, network.dhcp
@@ -94,20 +110,24 @@ def has_default_route(network: Network, client: ClientDhcp | None) -> bool:
 
 
 def host_name(node: str) -> str:
-    """The name of a node in DNS, where a label has letters, digits and '-' alone (RFC 1123 section 2.1)."""
+    """Convert a node's name to a DNS label of only letters, digits and '-' (RFC 1123 section 2.1)."""
     return re.sub("[^a-z0-9]+", "-", node.lower()).lstrip("-")[:MAX_LABEL_LENGTH].rstrip("-")
 
 
 def domain_of(name: str, network: Network) -> str:
-    """The domain of a network's names. '.internal' is reserved for private networks."""
-    own = network.dhcp.domain if network.dhcp is not None else None
-    return own or f"{host_name(name)}.internal"
+    """Return the DNS domain of a network.
+
+    The default is 'NETWORK.internal', because '.internal' is reserved for private networks.
+    """
+    declared_domain = network.dhcp.domain if network.dhcp is not None else None
+    return declared_domain or f"{host_name(name)}.internal"
 
 
 def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ...]:
-    """The addresses of a network's service, one in each subnet; none of a network without `dhcp`.
+    """Return the address of a network's DHCP and DNS service in each subnet.
 
-    That of the gateway, where a router of the topology has it: so none is taken from endpoints.
+    If a router of the topology is the subnet's gateway, the service shares the gateway's address and needs no
+    additional address. The result is empty for a network without `dhcp`.
     """
     network = topology.networks[name]
     if network.dhcp is None:
@@ -117,17 +137,20 @@ def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ..
 
 
 def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress | None]:
-    """IPv4 subnet of a network with `dhcp` -> its clients' router, None for none.
+    """Map each IPv4 subnet of a network to the router address that DHCP clients receive, or to None.
 
-    That is the gateway where a router of the topology has it, else `dhcp.gateway`. The gateway of an outer
-    network is none of theirs: it only translates for networks behind it.
+    If a router of the topology routes the subnet, clients receive the subnet's gateway. Otherwise, clients
+    receive `dhcp.gateway`. Clients never receive the gateway of a NAT router's outside network, because that
+    gateway only translates traffic for the inside networks.
     """
     options = topology.networks[name].dhcp or Dhcp()
-    outside = [ip_address(options.gateway)] if options.gateway else []
+    external_gateways = [ip_address(options.gateway)] if options.gateway else []
     return {
-        one.subnet: one.address if one.routed else next((way for way in outside if way in one.subnet), None)
-        for one in service_addresses(topology, name)
-        if one.subnet.version == 4
+        service.subnet: service.address
+        if service.routed
+        else next((gateway for gateway in external_gateways if gateway in service.subnet), None)
+        for service in service_addresses(topology, name)
+        if service.subnet.version == 4
     }
 
 
@@ -140,8 +163,8 @@ def _service_addresses(
         if subnet in gateways:
             yield ServiceAddress(gateways[subnet], subnet, routed=True)
         elif isinstance(subnet, IPv4Network):
-            own = ip_address(options.address) if options.address else None
-            address = own if own is not None and own in subnet else _highest(subnet, taken)
+            declared = ip_address(options.address) if options.address else None
+            address = declared if declared is not None and declared in subnet else _highest(subnet, taken)
             if address is not None:
                 yield ServiceAddress(address, subnet, routed=False)
         else:
@@ -150,7 +173,7 @@ def _service_addresses(
 
 
 def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int]:
-    """Return the IPv4 addresses of the gateways, and of the next hops and NAT in an outer network."""
+    """Return the IPv4 addresses that gateways, NAT and the next hops of NAT routers use in a network."""
     routers = [topology.routers[router] for router in sharing_routers(topology).get(name, ())]
     next_hops = (route.via for router in routers for route in router.routes)
     texts = {network.dhcp.gateway if network.dhcp else None, *network.gateway, *next_hops}
@@ -159,13 +182,16 @@ def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int
 
 
 def _highest(subnet: IPv4Network, taken: Collection[int]) -> AnyAddress | None:
-    """The highest address that hosts may have, but for those taken; None in a subnet of one or two."""
+    """Return the subnet's highest host address that is not in `taken`.
+
+    Return None if no address is free, or if the subnet is a /31 or /32.
+    """
     hosts = range(int(subnet.broadcast_address) - 1, int(subnet.network_address), -1)
     return next((IPv4Address(number) for number in hosts if number not in taken), None)
 
 
 def interface_identifier(mac: str) -> int:
-    """The last 64 bits of the IPv6 addresses made of a MAC: RFC 4291 appendix A (EUI-64)."""
+    """Return the 64-bit IPv6 interface identifier for a MAC address (EUI-64, RFC 4291 appendix A)."""
     number = int(mac.replace(":", ""), 16)
     return (number >> 24 << 40 | 0xFFFE << 24 | number & 0xFFFFFF) ^ 1 << 57
 
@@ -176,7 +202,7 @@ def link_local_address(mac: str) -> str:
 
 
 def addresses_of_service(topology: Topology, network: str) -> list[str]:
-    """Return the addresses of a network's service. The list is empty if the network has no service."""
+    """Return the addresses of a network's DHCP and DNS service, or an empty list if there is no service."""
     served = service_addresses(topology, network) if network in topology.networks else ()
     addresses = [str(service.address) for service in served]
     if any(service.address.version == 6 for service in served):

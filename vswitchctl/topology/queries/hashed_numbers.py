@@ -1,4 +1,4 @@
-"""Derive the 32-bit numbers that identify routers and ACL sets in flows from their names."""
+"""Hash the names of routers and ACL sets to the 32-bit numbers that identify them in flows."""
 
 from __future__ import annotations
 
@@ -11,19 +11,25 @@ Names = tuple[str, ...]
 
 
 def hashed(*parts: str | int) -> int:
-    """A 32-bit hash of a text."""
+    """Return a 32-bit hash of the given strings and integers."""
     text = "\0".join(map(str, parts)).encode()
     return int.from_bytes(blake2b(text, digest_size=4).digest(), "big")
 
 
 class Numbers:
-    """32-bit numbers of texts: a hash, or the next free number after a collision."""
+    """An allocator that assigns unique 32-bit numbers to names.
+
+    A name gets its hash value. If that value is already in use, the name gets the next free number.
+    """
 
     def __init__(self) -> None:
         self._used: set[int] = {0}
 
     def take(self, numbers: frozenset[int] | None) -> bool:
-        """Use numbers again that are hashes of their texts. False where one is taken, or numbers is None."""
+        """Reserve hash values that were computed earlier, and return whether the reservation succeeded.
+
+        Nothing is reserved if `numbers` is None or contains a number that is already in use.
+        """
         if numbers is None or not self._used.isdisjoint(numbers):
             return False
         self._used |= numbers
@@ -38,15 +44,17 @@ class Numbers:
 
 
 def set_numbers(topology: Topology) -> dict[Names, int]:
-    """A stable number for every combination of ACLs that an interface names: a hash of the names."""
+    """Return a stable number for each combination of ACLs in use, by hashing the ACL names."""
     numbers, nodes = Numbers(), [node for node in topology.nodes.values() if isinstance(node, EndpointNode)]
     return {
         names: numbers.of(*names)
-        for names in sorted({one.acls for node in nodes for one in node.interfaces.values() if one.acls})
+        for names in sorted(
+            {interface.acls for node in nodes for interface in node.interfaces.values() if interface.acls}
+        )
     }
 
 
 def router_numbers(topology: Topology) -> dict[str, int]:
-    """A number for every router and outer network: a hash of its name, so that it is stable."""
+    """Return a stable number for each router and each outside network of NAT, by hashing the name."""
     numbers = Numbers()
     return {name: numbers.of(name) for name in sorted(all_routers(topology))}

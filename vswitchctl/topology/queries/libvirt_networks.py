@@ -11,26 +11,28 @@ from vswitchctl.topology.members import bridge_for
 
 
 def own_networks(host: str, *stored: Stored) -> dict[Owner, OwnNetwork]:
-    """By their entity, the networks that libvirt should have on a host with a bridge of their topology.
+    """Return the libvirt networks that a host should have, keyed by topology and network.
 
-    Of several with one name, which `claims` rules out, the first.
+    A host gets the networks of a topology only if the host has a bridge in that topology.
+    `intent/allocation.py` prevents duplicate libvirt names. If a duplicate occurs anyway, the first network
+    keeps the name.
     """
-    found, taken = dict[Owner, OwnNetwork](), set[str]()
-    for one in sorted(stored, key=lambda one: one.topology.name):
-        topology = one.declared
+    networks, used_names = dict[Owner, OwnNetwork](), set[str]()
+    for entry in sorted(stored, key=lambda entry: entry.topology.name):
+        topology = entry.declared
         names = libvirt_names(topology)
-        if not names or not one.concerns(host):
+        if not names or not entry.concerns(host):
             continue
         mtus = network_mtus(topology)
         place = host if topology.hosts else HOME
         for network, name in names.items():
-            if name not in taken and bridge_for(topology, network, place) is not None:
-                taken.add(name)
-                found[Owner(topology.name, f"networks/{network}")] = OwnNetwork(
+            if name not in used_names and bridge_for(topology, network, place) is not None:
+                used_names.add(name)
+                networks[Owner(topology.name, f"networks/{network}")] = OwnNetwork(
                     name,
                     network_uuid(topology.name, network),
                     network_bridge(topology.name, network),
                     mtus[network],
                     tuple(sorted(topology.networks[network].portgroups)),
                 )
-    return found
+    return networks

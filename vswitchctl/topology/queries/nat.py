@@ -1,7 +1,8 @@
-"""Address translation (NAT) as the file declares it: outer networks and addresses, and their targets. Pure.
+"""Query the NAT declarations of a topology: outside networks, outside addresses and their targets.
 
-An outer network is one that routers name as `outside`. Several may, of tenants with the same subnets: there
-their addresses decide which router a packet is for.
+An outside (or outer) network is a network that a router names under the key `outside`. Several routers can
+share an outside network, even if their tenants use the same inside subnets. The destination address of an
+inbound packet then selects the router.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from vswitchctl.topology.queries.vm_references import named_ends, parse_referenc
 
 
 class Target(NamedTuple):
-    """An interface behind an outer address. port: 0 where packets keep theirs."""
+    """The interface to which NAT forwards packets. `port` is 0 if the destination port is not translated."""
 
     end: str
     address: int
@@ -26,23 +27,26 @@ class Target(NamedTuple):
 
 
 def sharing_routers(topology: Topology) -> Mapping[str, tuple[str, ...]]:
-    """Outer network -> the routers that translate addresses to it."""
+    """Map each outside network to the routers that use the network for NAT."""
     return _cached_outer_networks(topology.routers)
 
 
 def _routers_by_outer_network(routers: Mapping[str, Router]) -> Mapping[str, tuple[str, ...]]:
-    found = defaultdict[str, list[str]](list)
+    router_names = defaultdict[str, list[str]](list)
     for name, router in routers.items():
         if router.outside is not None:
-            found[router.outside].append(name)
-    return {network: tuple(names) for network, names in found.items()}
+            router_names[router.outside].append(name)
+    return {network: tuple(names) for network, names in router_names.items()}
 
 
 _cached_outer_networks = Latest(_routers_by_outer_network)
 
 
 def outer_ranges(router: Router) -> Iterator[tuple[Range, str]]:
-    """(addresses, the key that declares them) of a router outside; may repeat those of port forwards."""
+    """Yield each outside address range of a router, together with the key that declares the range.
+
+    The address of a port forward may appear more than once.
+    """
     if router.nat is not None:
         yield pool_range(router.nat), "nat"
     for address in router.floating:
@@ -53,19 +57,19 @@ def outer_ranges(router: Router) -> Iterator[tuple[Range, str]]:
 
 
 def outer_addresses(topology: Topology, network: str) -> tuple[tuple[int, int], ...]:
-    """(IP version, address) of all routers in an outer network, without its gateway."""
+    """Return (IP version, address) for each NAT address in an outside network, except the gateway."""
     gateways = {int(IPv4Address(text)) for text in topology.networks[network].gateway if ":" not in text}
-    found = {
+    nat_addresses = {
         address
         for name in sharing_routers(topology).get(network, ())
         for addresses, _ in outer_ranges(topology.routers[name])
         for address in range(addresses.first, addresses.last + 1)
     }
-    return tuple((4, address) for address in sorted(found - gateways))
+    return tuple((4, address) for address in sorted(nat_addresses - gateways))
 
 
 def outer_owner(topology: Topology, address: str) -> str | None:
-    """The router that has an outer address."""
+    """Return the name of the router that uses the outside address for NAT, or None."""
     number = int(IPv4Address(address)) if ":" not in address else -1
     for name, router in topology.routers.items():
         if any(number in addresses for addresses, _ in outer_ranges(router)):
@@ -74,7 +78,10 @@ def outer_owner(topology: Topology, address: str) -> str | None:
 
 
 def behind(topology: Topology, address: str, protocol: str, port: int) -> Target | None:
-    """The interface that packets to an outer address go to; of several the first. None where none does."""
+    """Return the interface to which NAT forwards packets for an outside address and port, or None.
+
+    If a port forward has several targets, return the first target.
+    """
     router = topology.routers.get(outer_owner(topology, address) or "")
     if router is None:
         return None
@@ -83,14 +90,17 @@ def behind(topology: Topology, address: str, protocol: str, port: int) -> Target
     number = int(IPv4Address(address))
     for forward in router.forwards:
         first, last = forward.ports
-        fits = forward.protocol == protocol and first <= port <= last
-        if fits and forward_address(router, forward) == number:
+        matches = forward.protocol == protocol and first <= port <= last
+        if matches and forward_address(router, forward) == number:
             return next(filter(None, (target(topology, router, text) for text in forward.to)), None)
     return None
 
 
 def forward_address(router: Router, forward: Forward) -> int | None:
-    """The outer address of a port forward; None where the router has none."""
+    """Return the outside address of a port forward.
+
+    The default is the router's first source NAT address. Return None if neither address is declared.
+    """
     text = forward.address or router.nat
     return None if text is None else pool_range(text).first
 
@@ -107,7 +117,7 @@ def inner_ends(topology: Topology, router: Router, text: str) -> tuple[str, ...]
         return (text,)
     node = topology.nodes.get(text)
     interfaces = node.interfaces.items() if isinstance(node, EndpointNode) else ()
-    return tuple(f"{text}:{name}" for name, one in interfaces if one.network in router.networks)
+    return tuple(f"{text}:{name}" for name, interface in interfaces if interface.network in router.networks)
 
 
 def floating_target(topology: Topology, router: Router, address: str) -> Target | None:
@@ -116,31 +126,40 @@ def floating_target(topology: Topology, router: Router, address: str) -> Target 
 
 
 def lone_addresses(topology: Topology, router: Router) -> dict[str, str]:
-    """Floating address -> its interface, of interfaces that no port forward leads to."""
+    """Map each floating IP to its interface, omitting interfaces that are also targets of a port forward."""
     forwarded = {
-        one.end
+        nat_target.end
         for forward in router.forwards
         for text in forward.to
-        if (one := target(topology, router, text))
+        if (nat_target := target(topology, router, text))
     }
-    found = {address: floating_target(topology, router, address) for address in router.floating}
+    targets = {address: floating_target(topology, router, address) for address in router.floating}
     return {
-        address: one.end for address, one in found.items() if one is not None and one.end not in forwarded
+        address: nat_target.end
+        for address, nat_target in targets.items()
+        if nat_target is not None and nat_target.end not in forwarded
     }
 
 
 def leaves_by_an_endpoint(topology: Topology, router: Router) -> bool:
-    """Whether a next hop outside is an endpoint, as a firewall that is a VM: translation is at its bridge."""
-    vias = {route.via for route in router.routes}
+    """Return whether a next hop in the router's outside network is an endpoint, such as a firewall VM.
+
+    In that case, NAT takes place on the bridge of that endpoint.
+    """
+    next_hops = {route.via for route in router.routes}
     return any(
         interface.network == router.outside
-        and not vias.isdisjoint(text.partition("/")[0] for text in interface.ip)
+        and not next_hops.isdisjoint(text.partition("/")[0] for text in interface.ip)
         for interface in topology.endpoints().values()
     )
 
 
 def split_port(topology: Topology, text: str) -> tuple[str, int]:
-    """'web1:eth0:80' -> ('web1:eth0', 80). A NIC's name may end in digits: what names one has no port."""
+    """Split a NAT target such as 'web1:eth0:80' into ('web1:eth0', 80).
+
+    The port is 0 if the text has no port. The name of a NIC is a MAC address and may end in digits, so a text
+    that names an existing interface is never split.
+    """
     if reference := split_reference_port(text):
         return reference
     end, _, port = text.rpartition(":")
@@ -150,14 +169,17 @@ def split_port(topology: Topology, text: str) -> tuple[str, int]:
 
 
 def inner_address(topology: Topology, end: str) -> int | None:
-    """The first IPv4 address of an interface."""
+    """Return the first IPv4 address of an interface as an integer, or None if there is no such address."""
     interface = topology.interface(end)
     addresses = map(ip_interface, interface.ip) if interface is not None else ()
-    return next((int(one.ip) for one in addresses if one.version == 4), None)
+    return next((int(address.ip) for address in addresses if address.version == 4), None)
 
 
 def target(topology: Topology, router: Router, text: str) -> Target | None:
-    """Return the target that a text in `forwards` names, or None if it does not name exactly one address."""
+    """Resolve the target of a port forward, such as 'web1:80'.
+
+    Return None unless the text names exactly one interface, and that interface has an IPv4 address.
+    """
     return _target_at(topology, router, *split_port(topology, text))
 
 

@@ -1,9 +1,10 @@
-"""The MAC addresses that the switch itself uses in a network, and that no endpoint may have. Pure.
+"""List the MAC addresses that the switch itself uses in a network, and that no endpoint may have.
 
 The compiler gives each of these addresses its own flows. An endpoint with the same address would receive
 packets that are meant for the gateway, the DHCP service or a next hop, or would cause duplicate flows.
-Validation and the admission of NICs that join by name both use this module. If you add a kind of MAC address
-to `model/document/derived_macs.py`, add it here as well.
+
+This module is used to check both topology files and the NICs that join through libvirt. If you add a kind of
+MAC address to `model/document/derived_macs.py`, add it here as well.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class ReservedMacs:
     """
 
     def __init__(self, topology: Topology, home: str = "") -> None:
-        """`home` is the host of a topology that declares no hosts, if that host is known."""
+        """Create the index. If the topology declares no hosts, `home` can name the host that runs it."""
         self._topology = topology
         self._hosts = tuple(topology.hosts) or (home,)
         self._derived: dict[str, dict[str, str]] = {}

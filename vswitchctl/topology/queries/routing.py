@@ -1,4 +1,4 @@
-"""Declared routing: gateways, routed subnets and default routes of routers and their endpoints. Pure."""
+"""Query the gateways, routed subnets and default routes that a topology declares."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def _subnet(text: str) -> AnyNetwork:
 
 
 def router_of(topology: Topology) -> Mapping[str, str]:
-    """Network -> the router that it is in."""
+    """Map each routed network to the name of its router."""
     return _cached_router_names(topology.routers)
 
 
@@ -47,16 +47,23 @@ def _router_names(routers: Mapping[str, Router]) -> Mapping[str, str]:
 
 
 _cached_router_names = Latest(_router_names)
-"""Callers look up the router of every network or node, so the mapping is built once for a topology."""
+"""The cached mapping from networks to routers. Callers query the mapping for every network or node."""
 
 
 def outer_router(network: str) -> str:
-    """What an outer network is called among routers (`Router.outside`): no router has a name with a space."""
+    """Return the name of the pseudo-router that represents an outside network of NAT (`Router.outside`).
+
+    The name contains a space, so it cannot collide with the name of a declared router.
+    """
     return f"outside {network}"
 
 
 def all_routers(topology: Topology) -> dict[str, Router]:
-    """The routers, and each outer network as one: there the address decides which router a packet is for."""
+    """Return the declared routers and a pseudo-router for each outside network of NAT.
+
+    Several routers can share an outside network. In that network, the destination address of a packet selects
+    the declared router.
+    """
     outside = dict.fromkeys(router.outside for router in topology.routers.values() if router.outside)
     outer = {
         outer_router(name): Router(tenant=topology.networks[name].tenant, networks=(name,))
@@ -67,17 +74,23 @@ def all_routers(topology: Topology) -> dict[str, Router]:
 
 
 def routers_of(topology: Topology) -> dict[str, str]:
-    """Network -> the router that it is in; an outer network -> its `outer_router`."""
+    """Map each routed network to the name of its router.
+
+    An outside network of NAT is mapped to the name that `outer_router` returns.
+    """
     return {network: name for name, router in all_routers(topology).items() for network in router.networks}
 
 
 def networks_of(router: Router) -> tuple[str, ...]:
-    """The networks that packets of a router may enter by, its outer one among them."""
+    """Return all networks that a router is connected to, including its outside network."""
     return router.networks if router.outside is None else (*router.networks, router.outside)
 
 
 def routed_subnets(network: Network) -> Mapping[AnyNetwork, AnyAddress]:
-    """Subnet -> its gateway. Subnets without one are not routed."""
+    """Map each subnet of a network to its gateway.
+
+    A subnet without a gateway is not routed, and is omitted.
+    """
     return _index_gateways(network.subnets, network.gateway)[0]
 
 
@@ -97,7 +110,7 @@ def _index_gateways(
 
 
 class RoutedSubnets:
-    """Index of the subnets that a router leads to, to find those that contain another subnet."""
+    """An index of a router's connected subnets, used to find the subnets that contain a given prefix."""
 
     def __init__(self, topology: Topology, router: Router) -> None:
         self._networks: dict[AnyNetwork, list[str]] = defaultdict(list)
@@ -111,28 +124,31 @@ class RoutedSubnets:
         self.all = tuple(self._networks)
 
     def around(self, inner: AnyNetwork) -> list[tuple[str, AnyNetwork]]:
-        """(network, its subnet) of all that contain a subnet, in the router's order."""
-        wider = [
+        """Return (network name, subnet) for each routed subnet that contains the prefix `inner`.
+
+        The results follow the order of the router's networks.
+        """
+        supernets = [
             inner.supernet(new_prefix=length)
             for version, length in self._lengths
             if version == inner.version and length <= inner.prefixlen
         ]
-        found = [(name, subnet) for subnet in wider for name in self._networks.get(subnet, ())]
-        return sorted(found, key=lambda pair: self._order[pair[0]])
+        matches = [(name, subnet) for subnet in supernets for name in self._networks.get(subnet, ())]
+        return sorted(matches, key=lambda pair: self._order[pair[0]])
 
 
 def is_routed(network: Network, address: str) -> bool:
-    """Whether the address (with or without its prefix length) is in a subnet with a gateway."""
+    """Return whether an address, with or without a prefix length, is in a subnet that has a gateway."""
     _, routed = _index_gateways(network.subnets, network.gateway)
     return routed.find(ip_interface(address).ip) is not None
 
 
 def outer_routes(topology: Topology, router: Router) -> dict[IPv4Network, str]:
-    """Return the connected routes of a NAT router into its outer network, each with a next hop.
+    """Return the connected routes of a NAT router into its outside network, each with a next hop.
 
-    Packets are translated on the bridge of that next hop. An outer subnet uses the next hop of the longest
-    static route that covers it, or else the first next hop. Each next hop also has a host route. An inside
-    subnet overrides the routes that it contains.
+    Packets are translated on the bridge of that next hop. An outside subnet uses the next hop of the most
+    specific static route that covers the subnet, or else the first next hop. Each next hop also has a host
+    route. A route is omitted if its destination lies within an inside subnet.
     """
     network = topology.networks.get(router.outside or "")
     static = [route for route in router.routes if network is not None and is_routed(network, route.via)]
@@ -153,7 +169,7 @@ def outer_routes(topology: Topology, router: Router) -> dict[IPv4Network, str]:
 
 
 def uplinks_of(topology: Topology, network: str) -> list[str]:
-    """The uplinks that carry the network."""
+    """Return the names of the uplinks that carry the network."""
     return [
         name
         for name, node in topology.nodes.items()
@@ -162,29 +178,39 @@ def uplinks_of(topology: Topology, network: str) -> list[str]:
 
 
 def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str, str]]:
-    """(interface, '0.0.0.0/0' or '::/0', gateway): the implicit default routes of a namespace.
+    """Yield the implicit default routes of a namespace as (interface, '0.0.0.0/0' or '::/0', gateway).
 
-    One for each IP version, by the first interface that has a gateway in its own subnet; none where the file
-    declares a default route of that version, or `default_route: false`.
+    For each IP version, the route uses the first interface that has a gateway in its subnet. An IP version is
+    skipped if the file declares a default route for that version. A namespace with `default_route: false`
+    gets no implicit routes.
     """
-    taken = {ip_network(route.to).version for route in node.routes if _subnet(route.to).prefixlen == 0}
+    routed_versions = {
+        ip_network(route.to).version for route in node.routes if _subnet(route.to).prefixlen == 0
+    }
     routed = router_of(topology)
     for name, interface in node.interfaces.items() if node.default_route else ():
         if interface.network not in routed:
             continue
-        for subnet, gateway, own in _addresses_by_gateway(topology.networks[interface.network], interface):
-            near = any(gateway in one.network for one in own)
-            if (near or _is_lone(subnet, own)) and gateway.version not in taken:
-                taken.add(gateway.version)
+        for subnet, gateway, addresses in _addresses_by_gateway(
+            topology.networks[interface.network], interface
+        ):
+            is_on_link = any(gateway in address.network for address in addresses)
+            if (is_on_link or _is_lone(subnet, addresses)) and gateway.version not in routed_versions:
+                routed_versions.add(gateway.version)
                 yield name, "0.0.0.0/0" if gateway.version == 4 else "::/0", str(gateway)
 
 
 def lone_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str]]:
-    """(interface, gateway) where an address in its subnet is a /32 or /128, so no other is on-link."""
+    """Yield (interface, gateway) for each routed subnet in which an interface has only /32 or /128 addresses.
+
+    The prefix of such an address does not make the gateway or any other neighbor directly reachable.
+    """
     for name, interface in node.interfaces.items():
         network = topology.networks.get(interface.network)
-        for subnet, gateway, own in _addresses_by_gateway(network, interface) if network is not None else ():
-            if _is_lone(subnet, own):
+        for subnet, gateway, addresses in (
+            _addresses_by_gateway(network, interface) if network is not None else ()
+        ):
+            if _is_lone(subnet, addresses):
                 yield name, str(gateway)
 
 
@@ -203,6 +229,14 @@ def _addresses_by_gateway(
 
 
 def _is_lone(subnet: AnyNetwork, own: Sequence[IPv4Interface | IPv6Interface]) -> bool:
-    """Whether an interface has addresses in a subnet, and all of them are /32 or /128."""
-    lengths = [one.network.prefixlen for one in own if one.version == subnet.version and one.ip in subnet]
+    """Return whether all of an interface's addresses in a subnet have the prefix length /32 or /128.
+
+    The result is false if the interface has no address in the subnet, or if the subnet is itself a /32 or
+    /128.
+    """
+    lengths = [
+        address.network.prefixlen
+        for address in own
+        if address.version == subnet.version and address.ip in subnet
+    ]
     return bool(lengths) and min(lengths) == subnet.max_prefixlen > subnet.prefixlen

@@ -1,8 +1,9 @@
-"""A tenant's own part of a topology: its entities, and the document reduced to them. Pure.
+"""Find the entities that belong to a tenant, and reduce a topology to these entities.
 
-Bridges, uplinks and the links between them carry every tenant, so they belong to none. An ACL is a tenant's
-where only its interfaces name it, for its counters include the traffic of all that do. A group is a tenant's
-where only ACLs of the tenant name it and all its members are the tenant's.
+Open vSwitch bridges, uplinks and the links between them carry the traffic of all tenants, so they belong to
+no tenant. An ACL belongs to a tenant only if no other tenant's interface uses the ACL, because the ACL's
+counters include the traffic of all its interfaces. A group belongs to a tenant if only the tenant's ACLs
+refer to the group, and all members of the group belong to the tenant.
 """
 
 from __future__ import annotations
@@ -25,9 +26,11 @@ from vswitchctl.topology.queries.vm_references import tenant_of
 
 @dataclass(frozen=True)
 class Own:
-    """entities: by the names that owners and sources use, of groups and QoS profiles likewise.
+    """The part of a topology that belongs to one tenant.
 
-    ends: 'node:interface'. bridges: those that its links lead to. document: the topology without the rest.
+    `entities` contains the paths of the tenant's entities, such as 'networks/web' or 'qos/slow'. `ends`
+    contains the tenant's interfaces as 'node:interface'. `bridges` contains the bridges that the tenant's
+    links lead to. `document` is the topology, reduced to the tenant's entities.
     """
 
     entities: frozenset[str]
@@ -36,7 +39,10 @@ class Own:
     document: Topology
 
     def of(self, kind: str, names: Collection[str]) -> tuple[str, ...]:
-        """The tenant's entities among these names of a section ('networks', 'acls', ...)."""
+        """Return the names that belong to the tenant.
+
+        `kind` is their section, such as 'networks' or 'acls'.
+        """
         return tuple(name for name in names if f"{kind}/{name}" in self.entities)
 
     def has_target(self, text: str) -> bool:
@@ -45,19 +51,19 @@ class Own:
 
 
 def own(topology: Topology, tenant: str) -> Own | None:
-    """The part of a tenant; None where the topology has no such tenant."""
+    """Return the part of a topology that belongs to a tenant, or None if the tenant does not exist."""
     if tenant not in topology.tenants:
         return None
-    networks = {name: net for name, net in topology.networks.items() if net.tenant == tenant}
+    networks = {name: network for name, network in topology.networks.items() if network.tenant == tenant}
     nodes = dict(_nodes(topology, tenant, networks))
     ends = {
-        f"{name}:{interface}": found
+        f"{name}:{interface}": spec
         for name, node in nodes.items()
         if isinstance(node, EndpointNode)
-        for interface, found in node.interfaces.items()
+        for interface, spec in node.interfaces.items()
     }
-    linux = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
-    links = tuple(link for link in topology.links if not (ends.keys() | linux).isdisjoint(link.ends))
+    linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
+    links = tuple(link for link in topology.links if not (ends.keys() | linux_bridges).isdisjoint(link.ends))
     acls = _acls(topology, ends)
     groups = _groups(topology, acls, tenant)
     document = topology.model_copy(
@@ -87,10 +93,14 @@ def _nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterat
         if isinstance(node, LinuxBridge) and node.network in networks:
             yield name, node
         if isinstance(node, EndpointNode) and node.tenant == tenant:
-            mine = {key: one for key, one in node.interfaces.items() if one.network in networks}
+            interfaces = {
+                key: interface for key, interface in node.interfaces.items() if interface.network in networks
+            }
             yield (
                 name,
-                node if len(mine) == len(node.interfaces) else node.model_copy(update={"interfaces": mine}),
+                node
+                if len(interfaces) == len(node.interfaces)
+                else node.model_copy(update={"interfaces": interfaces}),
             )
 
 
@@ -99,22 +109,23 @@ def _named_qos(ends: dict[str, Interface]) -> set[str]:
 
 
 def _acls(topology: Topology, ends: dict[str, Interface]) -> set[str]:
-    mine = {acl for interface in ends.values() for acl in interface.acls}
-    others = {
+    tenant_acls = {acl for interface in ends.values() for acl in interface.acls}
+    foreign_acls = {
         acl for end, interface in topology.endpoints().items() if end not in ends for acl in interface.acls
     }
-    return mine - others
+    return tenant_acls - foreign_acls
 
 
 def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
-    mine, others = set[str](), set[str]()
+    tenant_groups, foreign_groups = set[str](), set[str]()
     for name, rules in topology.acls.items():
-        named = {rule.peer.group for rule in rules if rule.peer.group is not None}
-        (mine if name in acls else others).update(named)
+        referenced = {rule.peer.group for rule in rules if rule.peer.group is not None}
+        (tenant_groups if name in acls else foreign_groups).update(referenced)
     return {
         name
         for name, group in topology.groups.items()
-        if name in mine - others and all(tenant_of(topology, end) == tenant for end in group.members)
+        if name in tenant_groups - foreign_groups
+        and all(tenant_of(topology, end) == tenant for end in group.members)
     }
 
 
@@ -133,7 +144,10 @@ def _router(router: Router, networks: Collection[str], nodes: Collection[str]) -
 
 
 def _is_target_in(text: str, networks: Collection[str], nodes: Collection[str]) -> bool:
-    """Check a target of NAT, which begins with a node's name or with 'NETWORK/'."""
+    """Return whether a NAT target refers to one of the given nodes or networks.
+
+    The target begins with a node's name or with 'NETWORK/'.
+    """
     if "/" in text:
         return text.partition("/")[0] in networks
     return text.partition(":")[0] in nodes

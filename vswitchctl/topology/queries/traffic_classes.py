@@ -1,4 +1,4 @@
-"""Classes of traffic that a topology's rules distinguish, each with a representative packet. Pure."""
+"""Divide traffic into the classes that a topology's ACL rules distinguish, each with a sample packet."""
 
 from __future__ import annotations
 
@@ -10,31 +10,35 @@ from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Topology
 
 ICMP, TCP, UDP, SCTP, ICMPV6 = 1, 6, 17, 132, 58
-"""IANA protocol numbers."""
+"""The IP protocol numbers that IANA has assigned."""
 
 NUMBERS = {"tcp": TCP, "udp": UDP, "sctp": SCTP, "icmp": ICMP, "icmpv6": ICMPV6}
 WITH_PORTS = {"tcp": TCP, "udp": UDP, "sctp": SCTP}
 
 ECHO, ECHO_REPLY = {4: 8, 6: 128}, {4: 0, 6: 129}
-"""IP version -> ICMP type, RFC 792 and RFC 4443."""
+"""The ICMP types of the echo request and the echo reply for each IP version (RFC 792, RFC 4443)."""
 
 SOURCE_PORT = 50000
-"""Source port of all packets, and destination port of replies: a dynamic port, RFC 6335 section 6."""
+"""The source port of all sample packets, and thus the destination port of their replies.
+
+The port is in the dynamic range (RFC 6335 section 6).
+"""
 
 SOURCE_PORTS = range(SOURCE_PORT, SOURCE_PORT + 1000)
 
 PORT_MAX = 65535
 
 Span = tuple[int, int]
-"""First and last port."""
+"""An inclusive range of ports, as (first port, last port)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """A class of packets that all rules treat alike, and their replies.
+    """A class of packets that all ACL rules treat identically, together with the replies to these packets.
 
-    version: of IP; 0: frames of an unknown protocol. protocol: IANA's number, 0 for frames.
-    ports: all destination ports of the class. port: its representative.
+    `version` is the IP version, and `protocol` is the IP protocol number. Both are 0 for Ethernet frames of
+    an unknown protocol. `ports` contains all destination ports of the class, and `port` is the sample port
+    that represents the class.
     """
 
     name: str
@@ -45,7 +49,7 @@ class Traffic:
 
     @property
     def text(self) -> str:
-        """'tcp 80 (IPv6)'."""
+        """Return a label for the traffic class, such as 'tcp 80 (IPv6)'."""
         return f"{self.name} (IPv{self.version})" if self.version else self.name
 
 
@@ -53,10 +57,15 @@ FRAME = Traffic("frame", 0)
 
 
 def kinds_of_traffic(*topologies: Topology) -> tuple[Traffic, ...]:
-    """Classes for the rules of all topologies together, so that verdicts can be compared.
+    """Return the traffic classes that the ACL rules of the given topologies distinguish.
 
-    An echo for each IP version in use, every class of ports that rules distinguish, the other ports of TCP
-    and of protocols that a rule names, every other protocol that one names; and a frame.
+    The classes are common to all topologies, so that their verdicts can be compared. One class represents
+    non-IP frames. Each IP version in use has a class for:
+
+    - ICMP echo requests
+    - each set of ports that the rules distinguish
+    - the remaining ports of TCP, and of UDP and SCTP if a rule names these protocols
+    - each other protocol that a rule names
     """
     rules = list(_rules_in_use(topologies))
     versions = sorted(
@@ -67,21 +76,27 @@ def kinds_of_traffic(*topologies: Topology) -> tuple[Traffic, ...]:
             for text in interface.ip
         }
     )
-    found = [Traffic("icmp", version, ICMP if version == 4 else ICMPV6) for version in versions]
-    for word, number in WITH_PORTS.items():
-        named = [rule for rule in rules if _number(rule) == number]
-        if named or number == TCP:
-            classes = list(_port_classes(word, named))
-            found += [
-                Traffic(name, v, number, port, spans) for name, port, spans in classes for v in versions
+    traffic = [Traffic("icmp", version, ICMP if version == 4 else ICMPV6) for version in versions]
+    for protocol_name, number in WITH_PORTS.items():
+        protocol_rules = [rule for rule in rules if _number(rule) == number]
+        if protocol_rules or number == TCP:
+            classes = list(_port_classes(protocol_name, protocol_rules))
+            traffic += [
+                Traffic(name, version, number, port, spans)
+                for name, port, spans in classes
+                for version in versions
             ]
-    others = {_number(rule) for rule in rules if type(_number(rule)) is int} - set(NUMBERS.values())
-    found += [Traffic(f"ip {n}", v, int(n)) for n in sorted(others, key=int) for v in versions]
-    return (*found, FRAME)
+    other_protocols = {_number(rule) for rule in rules if type(_number(rule)) is int} - set(NUMBERS.values())
+    traffic += [
+        Traffic(f"ip {protocol}", version, int(protocol))
+        for protocol in sorted(other_protocols, key=int)
+        for version in versions
+    ]
+    return (*traffic, FRAME)
 
 
 def source_ports(topology: Topology) -> range:
-    """Ports that all rules treat like SOURCE_PORT."""
+    """Return a range of source ports that all ACL rules treat in the same way as SOURCE_PORT."""
     edges = {
         edge
         for rule in _rules_in_use([topology])
@@ -105,33 +120,47 @@ def _number(rule: Rule) -> int | str:
 
 
 def spans(ports: Iterable[int | str]) -> frozenset[Span]:
-    """Ranges of ports in a rule's notation: 80, '8000-8100'."""
+    """Convert the ports of an ACL rule, such as 80 or '8000-8100', to (first port, last port) pairs."""
     pairs = (str(port).partition("-") for port in ports)
     return frozenset((int(first), int(last or first)) for first, _, last in pairs)
 
 
 def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, tuple[Span, ...]]]:
-    """(name, representative port, ports) of ports that the same rules name; those of none last."""
-    lists = list(dict.fromkeys(spans(rule.ports) for rule in rules if rule.ports))
+    """Group the ports by the rules that match them, and yield (name, sample port, port ranges) per group.
+
+    The group of the ports that no rule names comes last.
+    """
+    port_lists = list(dict.fromkeys(spans(rule.ports) for rule in rules if rule.ports))
     cuts = {0, PORT_MAX + 1}
-    cuts.update(edge for named in lists for first, last in named for edge in (first, last + 1))
+    cuts.update(edge for ranges in port_lists for first, last in ranges for edge in (first, last + 1))
     edges = sorted(cuts)
     classes: dict[frozenset[int], list[Span]] = {}
-    for first, after in pairwise(edges):
-        by = frozenset(number for number, named in enumerate(lists) if any(a <= first <= b for a, b in named))
-        parts = classes.setdefault(by, [])
+    for first, stop in pairwise(edges):
+        matching_lists = frozenset(
+            number for number, ranges in enumerate(port_lists) if any(a <= first <= b for a, b in ranges)
+        )
+        parts = classes.setdefault(matching_lists, [])
         if parts and parts[-1][1] == first - 1:
-            parts[-1] = parts[-1][0], after - 1
+            parts[-1] = parts[-1][0], stop - 1
         else:
-            parts.append((first, after - 1))
-    for by in sorted(classes, key=lambda by: (not by, classes[by])):
-        parts = classes[by]
-        other = "other" if len(classes) > 1 else ""
-        yield f"{word} {_spans_text(parts) if by else other}".strip(), _stands_for(parts), tuple(parts)
+            parts.append((first, stop - 1))
+    for matching_lists in sorted(
+        classes, key=lambda matching_lists: (not matching_lists, classes[matching_lists])
+    ):
+        parts = classes[matching_lists]
+        remainder_label = "other" if len(classes) > 1 else ""
+        yield (
+            f"{word} {_spans_text(parts) if matching_lists else remainder_label}".strip(),
+            _stands_for(parts),
+            tuple(parts),
+        )
 
 
 def _stands_for(parts: Collection[Span]) -> int:
-    """The lowest port but 0, which accepts no connections and represents only itself."""
+    """Return the lowest nonzero port in the ranges, to represent the ranges in a sample packet.
+
+    Port 0 accepts no connections, so it is returned only if the ranges contain no other port.
+    """
     return next((max(first, 1) for first, last in parts if last > 0), 0)
 
 

@@ -1,7 +1,7 @@
-"""Floating addresses: those that interfaces are `allowed` in a network with a gateway. Pure.
+"""Find the virtual IPs, which are the addresses that interfaces list under `allowed` in a routed network.
 
-A floating address moves between machines by failover (VRRP, keepalived), so the file does not say which
-interface has it: routers find its holder by ARP and neighbour discovery.
+A virtual IP moves between endpoints on failover (VRRP, keepalived), so the topology file does not say which
+interface has the address. Routers find the current holder with ARP and neighbor discovery.
 """
 
 from __future__ import annotations
@@ -16,11 +16,16 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 
 
 def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
-    """Yield each `allowed` address or subnet together with its network.
+    """Yield (network name, prefix) for each address or subnet that is listed under an `allowed` key.
 
-    The addresses of a port group count even while no NIC is in the group, because a route may name one.
+    The addresses of a port group count even while the group has no NICs, because a route may use such an
+    address.
     """
-    lists = [(one.network, one.allowed) for one in topology.endpoints().values() if one.allowed]
+    lists = [
+        (interface.network, interface.allowed)
+        for interface in topology.endpoints().values()
+        if interface.allowed
+    ]
     for name, network in topology.networks.items():
         lists += [(name, group.allowed) for group in network.portgroups.values()]
     texts = dict.fromkeys((name, pair.ip) for name, pairs in lists for pair in pairs)
@@ -28,39 +33,45 @@ def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
 
 
 def floating_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork, ...]]:
-    """Network -> ranges of floating addresses in its routed subnets, in order."""
+    """Map each network to the sorted ranges of virtual IPs that lie in its routed subnets."""
     routers = router_of(topology)
-    found: dict[str, set[AnyNetwork]] = defaultdict(set)
+    ranges_by_network: dict[str, set[AnyNetwork]] = defaultdict(set)
     subnets = cache(lambda name: routed_subnets(topology.networks[name]))
     for name, addresses in allowed_addresses(topology):
         if name in routers and name in topology.networks:
-            found[name].update(inside_subnets(addresses, subnets(name)))
+            ranges_by_network[name].update(inside_subnets(addresses, subnets(name)))
     return {
-        network: tuple(sorted(ranges, key=lambda one: (one.version, int(one.network_address), one.prefixlen)))
-        for network, ranges in found.items()
+        network: tuple(
+            sorted(ranges, key=lambda prefix: (prefix.version, int(prefix.network_address), prefix.prefixlen))
+        )
+        for network, ranges in ranges_by_network.items()
         if ranges
     }
 
 
 def inside_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork]) -> list[AnyNetwork]:
-    """The part of a range in each subnet: of two ranges that overlap, one contains the other."""
+    """Return the intersection of the prefix `addresses` with each subnet that the prefix overlaps.
+
+    The intersection of two overlapping prefixes is always the longer prefix.
+    """
     return [
-        max(addresses, subnet, key=lambda one: one.prefixlen)
+        max(addresses, subnet, key=lambda prefix: prefix.prefixlen)
         for subnet in subnets
         if subnet.version == addresses.version and subnet.overlaps(addresses)
     ]
 
 
 def possible_holders(topology: Topology, network: str, address: str) -> tuple[str, ...]:
-    """Interfaces of a network that declare an address or are `allowed` it; () unless it is a floating one.
+    """Return the interfaces that may hold a virtual IP, because they list it under `ip` or `allowed`.
 
-    An address that one interface declares and no other may use does not float.
+    The result is empty if the address is not a virtual IP. An address is a virtual IP only if some interface
+    is allowed to use the address without declaring it under `ip`.
     """
     wanted = ip_address(address)
     declaring, allowed = set[str](), set[str]()
     for end, interface in topology.endpoints().items():
         if interface.network == network:
-            if any(ip_interface(own).ip == wanted for own in interface.ip):
+            if any(ip_interface(text).ip == wanted for text in interface.ip):
                 declaring.add(end)
             if any(pair.ip is not None and wanted in ip_network(pair.ip) for pair in interface.allowed):
                 allowed.add(end)
@@ -68,7 +79,7 @@ def possible_holders(topology: Topology, network: str, address: str) -> tuple[st
 
 
 def floating_last(topology: Topology, end: str) -> tuple[str, ...]:
-    """The addresses that an interface declares, floating ones last."""
+    """Return the addresses of an interface, with the virtual IPs last in each IP version."""
     interface = topology.interface(end)
     if interface is None:
         return ()

@@ -1,9 +1,8 @@
-"""References to VMs that join a network by its name: `NETWORK/DOMAIN`, and port groups as peers. Pure.
+"""Resolve references to VMs that join a network through libvirt: `NETWORK/DOMAIN` and port groups.
 
 A reference stays in the document as the user wrote it. `topology/members.py` gives each admitted NIC a
-`JoinedInterface`, which records the references that match the NIC. The result of a reference therefore
-depends only on the nodes of a topology, as the result of `node:interface` does. A reference that matches no
-NIC stands for no endpoint.
+`JoinedInterface`, which records the references that match the NIC. Resolving a reference therefore needs only
+the nodes of a topology. A reference that matches no NIC resolves to an empty list of endpoints.
 """
 
 from __future__ import annotations
@@ -25,9 +24,10 @@ _WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}
 
 
 class JoinedInterface(Interface):
-    """The interface of a NIC that joined by its network's name. Files and API responses never contain it.
+    """The interface of a NIC that joined a network through libvirt.
 
-    `held_name` is the name of the NIC's domain. It is empty if another domain had that name first.
+    Topology files and API responses never contain this class. `held_name` is the name of the NIC's libvirt
+    domain, or is empty if another domain had that name first.
     """
 
     portgroup: str
@@ -44,11 +44,11 @@ class VmName(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VmReference:
-    """A name of the form `NETWORK/DOMAIN` that a document uses.
+    """A reference of the form `NETWORK/DOMAIN`, together with the VMs that match the reference.
 
-    `used_by` contains the paths of the entities that use the name. `member` is the first NIC of the domain
-    that holds the name, even if that NIC is refused. `rivals` contains one NIC of each other domain that has
-    the same name in the network.
+    `used_by` contains the paths of the entities that use the reference. `member` is the first NIC of the
+    libvirt domain that the reference resolves to, even if that NIC is refused. `rivals` contains one NIC of
+    each other domain that has the same name in the network.
     """
 
     name: str
@@ -60,7 +60,7 @@ class VmReference:
 
 
 def parse_reference(text: str) -> VmName | None:
-    """Return the parts of a reference, or None if the text is not a reference.
+    """Parse a `NETWORK/DOMAIN` reference, or return None if the text is not such a reference.
 
     A reference cannot be confused with a node, because a node's name never contains '/'.
     """
@@ -75,9 +75,10 @@ def split_reference_port(text: str) -> tuple[str, int] | None:
 
 
 def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[str, str], list[Member]]:
-    """Return the NICs for each network and domain name. The domain of the first NIC holds the name.
+    """Group the NICs that joined through libvirt by network and domain name.
 
-    `hosts` contains the hosts of the topology. It is empty if the topology declares no hosts.
+    If several domains have the same name, the name refers to the domain of the first NIC in the list. `hosts`
+    contains the hosts of the topology, and is empty if the topology declares no hosts.
     """
     by_name = defaultdict[tuple[str, str], list[Member]](list)
     for member in sorted(effective(members), key=lambda member: member.name_rank):
@@ -87,9 +88,9 @@ def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[s
 
 
 def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmReference, ...]:
-    """Return the references of a document, each with the domains that have its name.
+    """Return the `NETWORK/DOMAIN` references of a document, each with the libvirt domains that match.
 
-    A reference that matches only a VM which the document declares as a node is left out.
+    A reference is omitted if it matches only a VM that the document declares as a node.
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):
@@ -103,13 +104,13 @@ def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmRefe
             domains.setdefault(member.domain, member)
         if domains or not named_ends(document, text):
             holder, *rivals = domains.values() or (None,)
-            others = tuple(filter(None, rivals))
-            references.append(VmReference(text, network, domain_name, tuple(entities), holder, others))
+            rival_members = tuple(filter(None, rivals))
+            references.append(VmReference(text, network, domain_name, tuple(entities), holder, rival_members))
     return tuple(references)
 
 
 def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
-    """Yield each text that may be a reference, together with the path of its entity."""
+    """Yield (entity path, name) for each NAT target, group member and ACL peer that may refer to a VM."""
     for name, router in document.routers.items():
         for number, text in enumerate(router.floating.values(), 1):
             yield f"routers/{name}/floating/{number}", text
@@ -125,7 +126,11 @@ def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
 
 
 class _Index(NamedTuple):
-    """The endpoints of VMs by network and domain name, and the joined endpoints by 'NETWORK/PORTGROUP'."""
+    """An index of the endpoints of VMs.
+
+    `by_name` is keyed by (network, domain name). `by_portgroup` is keyed by 'NETWORK/PORTGROUP', and contains
+    only the NICs that joined through libvirt.
+    """
 
     by_name: Mapping[tuple[str, str], list[str]]
     by_portgroup: Mapping[str, list[str]]
@@ -149,10 +154,10 @@ _index: Final = Latest(_build_index)
 
 
 def named_ends(topology: Topology, text: str) -> tuple[str, ...]:
-    """Return the endpoints that a group's member or a rule's `interface` stands for.
+    """Resolve a group member, or the `interface` key of an ACL rule, to a tuple of endpoints.
 
-    A reference stands for the NICs of its VM in its network. Declared NICs come first, and the other NICs
-    follow in the order in which they joined. Any other text is the name of an endpoint.
+    A `NETWORK/DOMAIN` reference resolves to the VM's NICs in that network. Declared NICs come first, and the
+    other NICs follow in the order in which they joined. Any other text is the name of a single endpoint.
     """
     name = parse_reference(text)
     if name is None:
@@ -162,7 +167,10 @@ def named_ends(topology: Topology, text: str) -> tuple[str, ...]:
 
 
 def peer_ends(topology: Topology, peer: Peer) -> tuple[str, ...]:
-    """Return the endpoints that a rule's peer stands for. A subnet or a network stands for no endpoint."""
+    """Return the endpoints that the peer of an ACL rule names.
+
+    The result is empty if the peer is a subnet or a network.
+    """
     if peer.portgroup is not None:
         return tuple(_index(topology.nodes).by_portgroup.get(peer.portgroup, ()))
     return tuple(end for text in peer_members(topology, peer) for end in named_ends(topology, text))
