@@ -1,4 +1,7 @@
-"""The topology in Python: a fluent builder; its findings name the line of the call."""
+"""Build a topology in Python with chained method calls.
+
+Each error and warning names the source line of the call that caused it.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from vswitchctl.topology.validate import assemble
 
 
 def _caller() -> Place:
-    """The line of the first frame outside this file."""
+    """Return the file and line of the nearest caller outside this module."""
     frame = sys._getframe(1)
     while frame.f_back is not None and frame.f_code.co_filename == __file__:
         frame = frame.f_back
@@ -22,10 +25,13 @@ def _caller() -> Place:
 
 
 class TopologyBuilder:
-    """Collects the parts of a topology; `build()` checks them all and gives the same object as a file does.
+    """A builder that collects the parts of a topology through chained method calls.
 
-    keys: those of the topology file, with the same values; a mapping or any iterable of them will do. Every
-    method returns the builder. Before `document()` or `build()` only duplicates are checked.
+    `build()` checks all parts and returns the same object that loading a topology file would return. Until
+    `document()` or `build()` is called, the builder checks only for duplicate names and undeclared nodes.
+
+    The keyword arguments (`keys`) are the keys of the topology file, and accept the same values. Any mapping
+    or iterable can replace a YAML mapping or list. Every method that adds a part returns the builder.
     """
 
     def __init__(self, name: str, *, description: str = "") -> None:
@@ -37,7 +43,7 @@ class TopologyBuilder:
             self._data.put("description", description, self._place)
 
     def host(self, name: str, *, routes: Mapping[str, str] | None = None, **keys: Any) -> Self:
-        """A machine of the topology. routes: subnet -> next hop."""
+        """Add a host. `routes` maps each destination subnet to its next hop."""
         hops = [{"to": to, "via": via} for to, via in (routes or {}).items()]
         return self._named("hosts", name, {**keys, "routes": hops})
 
@@ -52,7 +58,7 @@ class TopologyBuilder:
         return self._named("nodes", name, keys, "bridge")
 
     def overlay(self, name: str, **keys: Any) -> Self:
-        """A full mesh of tunnels between the bridges linked to it."""
+        """Add an overlay, which connects all of its linked bridges with a full mesh of tunnels."""
         return self._named("nodes", name, keys, "overlay")
 
     def linux_bridge(self, name: str, **keys: Any) -> Self:
@@ -62,23 +68,27 @@ class TopologyBuilder:
         return self._named("nodes", name, keys, "namespace")
 
     def tun(self, name: str, **keys: Any) -> Self:
-        """A namespace with a TUN device that forwards to its interfaces."""
+        """Add a namespace that forwards packets between a TUN device and the namespace's interfaces."""
         return self._named("nodes", name, keys, "tun")
 
     def vm(self, name: str, **keys: Any) -> Self:
-        """A virtual machine; its interfaces are named by their MAC addresses."""
+        """Add a VM. The name of each interface of a VM is the interface's MAC address."""
         return self._named("nodes", name, keys, "vm")
 
     def uplink(self, name: str, **keys: Any) -> Self:
-        """A device of the host, or several in a bond."""
+        """Add an uplink, which is a network device of the host or a bond of several devices."""
         return self._named("nodes", name, keys, "uplink")
 
     def lan(self, name: str, **keys: Any) -> Self:
-        """A physical LAN. A link to a bridge stands for an uplink there, by `interface`."""
+        """Add a physical LAN.
+
+        A link between the LAN and a bridge creates an uplink on that bridge. The key `interface` names the
+        network device of the uplink.
+        """
         return self._named("nodes", name, keys, "lan")
 
     def interface(self, node: str, name: str, **keys: Any) -> Self:
-        """An interface of a namespace or virtual machine named before."""
+        """Add an interface to a namespace or VM that has already been added."""
         namespace = self._namespace(node, f"interface '{name}'", ("namespace", "vm"))
         if namespace is not None:
             interfaces = self._child(namespace, "interfaces", MarkedDict)
@@ -86,36 +96,47 @@ class TopologyBuilder:
         return self
 
     def route(self, node: str, to: str, **keys: Any) -> Self:
-        """A route of a namespace named before. to: CIDR or 'default'."""
+        """Add a route to an existing namespace. `to` is a subnet in CIDR notation, or 'default'."""
         namespace = self._namespace(node, f"the route to '{to}'")
         if namespace is not None:
             self._append(self._child(namespace, "routes", MarkedList), {"to": to, **keys})
         return self
 
     def link(self, a: str, b: str, **keys: Any) -> Self:
-        """A link between two ends, each 'node' or 'node:interface'."""
+        """Add a link between `a` and `b`, which both have the form 'node' or 'node:interface'."""
         return self._append(self._child(self._data, "links", MarkedList), {"ends": [a, b], **keys})
 
     def qos(self, name: str, **keys: Any) -> Self:
-        """A profile of limits. A mapping has 'in', 'out' or both, seen from the interface."""
+        """Add a QoS profile, which is a named set of rate limits.
+
+        A limit can be a mapping with the key 'in' for traffic that the interface receives, the key 'out' for
+        traffic that the interface sends, or both keys.
+        """
         return self._named("qos", name, keys)
 
     def group(self, name: str, **keys: Any) -> Self:
-        """Endpoints of one tenant, or addresses, that rules name together."""
+        """Add a named group for use in ACL rules. A group contains addresses or one tenant's endpoints."""
         return self._named("groups", name, keys)
 
     def router(self, name: str, **keys: Any) -> Self:
-        """Routes between networks."""
+        """Add a router, which forwards packets between networks."""
         return self._named("routers", name, keys)
 
     def rule(self, acl: str, **keys: Any) -> Self:
-        """Add a rule to an ACL, by the keys of the file; `from`, a keyword of Python, is written from_."""
-        given = {key.rstrip("_"): value for key, value in keys.items()}
+        """Add a rule to an ACL.
+
+        The keyword arguments are the keys of a rule in the topology file. Write the key `from` as `from_`,
+        because `from` is a Python keyword.
+        """
+        rule_keys = {key.rstrip("_"): value for key, value in keys.items()}
         acls = self._child(self._data, "acls", MarkedDict)
-        return self._append(self._child(acls, acl, MarkedList), given)
+        return self._append(self._child(acls, acl, MarkedList), rule_keys)
 
     def expect(self, *groups: Iterable[str]) -> Self:
-        """Groups of endpoints; all of a group reach each other, and no others."""
+        """Declare the expected reachability as groups of endpoints.
+
+        The endpoints of a group should reach each other, and should not reach any endpoint outside the group.
+        """
         expect = self._child(self._data, "expect", MarkedDict)
         reachable = self._child(expect, "reachable", MarkedList)
         place = _caller()
@@ -124,12 +145,19 @@ class TopologyBuilder:
         return self
 
     def document(self) -> Document:
-        """Topology, sources and findings; never raises for what was declared."""
+        """Return a `Document` with the topology, its source lines and all errors and warnings.
+
+        Unlike `build()`, this method does not raise an exception if the topology is invalid.
+        """
         findings = list(self._source.findings)
         return assemble(Source(self._place, self._data, findings))
 
     def build(self) -> Topology:
-        """The topology. Raises InvalidTopology with every error, each with the line of its call."""
+        """Check the topology and return it.
+
+        If the topology is invalid, raise InvalidTopology with all errors. Each error names the source line of
+        the call that caused it.
+        """
         return self.document().require()
 
     def _named(self, section: str, name: str, keys: Mapping[str, Any], kind: str = "") -> Self:
@@ -158,10 +186,10 @@ class TopologyBuilder:
 
     def _namespace(self, node: str, what: str, kinds: tuple[str, ...] = ("namespace",)) -> MarkedDict | None:
         nodes: MarkedDict = self._child(self._data, "nodes", MarkedDict)
-        found = nodes.get(node)
-        if isinstance(found, MarkedDict) and found.get("kind") in kinds:
-            return found
-        namespaces = [name for name, other in nodes.items() if other.get("kind") in kinds]
+        entry = nodes.get(node)
+        if isinstance(entry, MarkedDict) and entry.get("kind") in kinds:
+            return entry
+        namespaces = [name for name, candidate in nodes.items() if candidate.get("kind") in kinds]
         remedy = (
             one_of(node, namespaces, "the namespaces are") or "declare the node first by calling namespace()"
         )
@@ -179,19 +207,22 @@ class TopologyBuilder:
 
 
 def _plain(value: Any) -> Any:
-    """Mappings and other collections as the dicts and lists of a file."""
+    """Convert mappings to dicts and other collections to lists, recursively."""
     if isinstance(value, Mapping):
-        return {key: _plain(one) for key, one in value.items()}
+        return {key: _plain(item) for key, item in value.items()}
     if isinstance(value, Iterable) and not isinstance(value, str):
-        return [_plain(one) for one in value]
+        return [_plain(item) for item in value]
     return value
 
 
 def _given(keys: Mapping[str, Any], place: Place) -> MarkedDict:
-    """The given keys alone: the rest has its defaults."""
-    given = MarkedDict(place)
+    """Return the keys whose values are neither None nor empty, marked with the source location `place`.
+
+    The omitted keys get their default values later.
+    """
+    marked_keys = MarkedDict(place)
     for key, value in keys.items():
         plain = _plain(value)
         if plain is not None and plain not in ("", [], {}):
-            given.put(key, mark(plain, place), place)
-    return given
+            marked_keys.put(key, mark(plain, place), place)
+    return marked_keys

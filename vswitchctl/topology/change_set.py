@@ -1,4 +1,7 @@
-"""The change set, which describes every write to a topology as the entities that the write changes."""
+"""Describe each write to a topology as a change set, which lists only the changed entities.
+
+An entity is one entry of a topology, such as a network, a node, a link or an ACL.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS, alike
 SECTIONS: Final = tuple(
     name for name, key in Topology.model_fields.items() if key.default_factory is dict or name == "links"
 )
-"""The keys of a topology that contain entities."""
+"""The top-level keys of a topology that contain a collection of entities, such as `networks` and `links`."""
 
 SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*SECTIONS, "name"))
 """The keys of a topology that have a single value, such as `description`."""
@@ -30,25 +33,31 @@ class ChangeSet:
     """The difference between two versions of a topology. The size depends only on what has changed."""
 
     entities: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The new entities by section and name. None removes an entity."""
+    """The added or replaced entities, by section and name. The value None removes the entity."""
 
     sources: Mapping[str, str] = field(default_factory=dict)
-    """The new 'file:line' by entity path, such as 'acls/web/3'. An empty text removes the source."""
+    """The new source location ('file:line') for each entity path, such as 'acls/web/3'.
+
+    An empty string removes the stored location.
+    """
 
     order: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """All names of each reordered section. By default, entities keep their place and new entities go last."""
+    """The new order of the entity names, for each section whose order changes.
+
+    In the other sections, existing entities keep their positions and new entities are appended.
+    """
 
     settings: Mapping[str, Any] = field(default_factory=dict)
-    """The new values of the keys in SETTINGS."""
+    """The new values of the topology's single-valued keys, such as `description`."""
 
     @property
     def sections(self) -> set[str]:
-        """Return the sections whose entities or order change."""
+        """Return the names of the topology sections in which entities are changed or reordered."""
         return {*self.entities, *self.order}
 
     @property
     def is_policy_only(self) -> bool:
-        """Return whether only ACLs, groups and their sources change."""
+        """Return whether the change affects only ACLs, groups and their source locations."""
         keys = {*self.sections, *self.settings, *(entity.partition("/")[0] for entity in self.sources)}
         return keys.issubset(POLICY_SECTIONS)
 
@@ -72,7 +81,10 @@ class ChangeSet:
         return topology.model_copy(update=update)
 
     def applied_sources(self, sources: Mapping[str, str]) -> Mapping[str, str]:
-        """Return a view of the changed sources, in which a removed source is an empty text."""
+        """Return a view of the source locations ('file:line') with this change set applied.
+
+        A removed location appears as an empty string.
+        """
         return ChainMap(dict(self.sources), cast("dict[str, str]", sources))
 
     def to_data(self) -> dict[str, Any]:
@@ -93,7 +105,10 @@ class ChangeSet:
 
     @classmethod
     def from_data(cls, data: Mapping[str, Any]) -> ChangeSet:
-        """Read the result of `to_data`. This does not check that the change gives a valid topology."""
+        """Create a change set from the result of `to_data`.
+
+        This method does not check that applying the change set results in a valid topology.
+        """
 
         def load(values: Mapping[str, Any]) -> dict[str, Any]:
             return {
@@ -106,7 +121,7 @@ class ChangeSet:
 
 @cache
 def _adapter(key: str) -> TypeAdapter[Any]:
-    """Return the converter for the value that a change set has for one key of the topology."""
+    """Return the pydantic adapter that serializes and parses the changes to one key of a topology."""
     annotation: Any = Topology.model_fields[key].annotation
     if key in SETTINGS:
         return TypeAdapter(annotation)
@@ -136,7 +151,7 @@ def _first_link_name(link: Link) -> str:
 
 
 def document_change_set(stored: Stored, topology: Topology, sources: Mapping[str, str]) -> ChangeSet:
-    """Return the change set that turns the stored topology into a complete document."""
+    """Return the change set that turns the stored topology into `topology`."""
     before, entities, order = stored.declared, {}, {}
     for section in SECTIONS:
         if getattr(topology, section) is getattr(before, section):
@@ -188,9 +203,13 @@ def _entity_paths(name: str, node: Node | None, links: Iterable[Link]) -> tuple[
 
 
 def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, str]:
-    """Return the new source of each entity whose source differs. A removed source is an empty text."""
+    """Return the new source location ('file:line') of each entity whose location has changed.
+
+    A removed location is returned as an empty string.
+    """
     if isinstance(new, ChainMap) and isinstance(old, ChainMap) and len(new.maps) == len(old.maps):
-        # Stored sources have one map for each table, and the maps of unchanged tables are the same objects.
+        # The stored source locations have one map for each database table. An unchanged table has the same
+        # map object in both versions, so the comparison skips that map.
         pairs = [pair for pair in zip(new.maps, old.maps, strict=True) if pair[0] is not pair[1]]
         new, old = ChainMap(*(pair[0] for pair in pairs)), ChainMap(*(pair[1] for pair in pairs))
     new, old = flat_sources(new), flat_sources(old)
@@ -198,7 +217,7 @@ def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, 
 
 
 def flat_sources(sources: Mapping[str, str]) -> Mapping[str, str]:
-    """Return the sources as one dictionary, because each lookup in a ChainMap searches all of its maps."""
+    """Merge a ChainMap of source locations into one dictionary, in which lookups are faster."""
     if not isinstance(sources, ChainMap):
         return sources
     flat: dict[str, str] = {}

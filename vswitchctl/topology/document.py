@@ -1,4 +1,4 @@
-"""A loaded document: the topology, the source line of each entity, and every finding."""
+"""Define the result of loading a topology file: the topology, its source lines, errors and warnings."""
 
 from __future__ import annotations
 
@@ -10,15 +10,19 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.topology import Topology
 
 Severity = Literal["error", "warning", "note"]
-"""`Document.findings` has only errors and warnings. Notes come from `notes.policy_notes`."""
+"""The severity of a validation message.
+
+`Document.findings` contains only errors and warnings. `notes.policy_notes` computes the notes separately.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing wrong with a document.
+    """An error, warning or note about a topology document.
 
-    file, line: where (line 0 where the source has no lines). path: e.g. 'nodes.web1.interfaces.eth0.ip',
-    '' for the document as a whole. message: what is wrong and why. remedy: what would be right.
+    `file` and `line` locate the problem. `line` is 0 if the input has no line numbers. `path` names the
+    affected key, such as 'nodes.web1.interfaces.eth0.ip', and is empty for the document as a whole. `message`
+    says what is wrong and why. `remedy` says how to correct the problem.
     """
 
     severity: Severity
@@ -39,7 +43,11 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """topology: None where the document has an error. sources: entity ('nodes/web1') -> 'file:line'."""
+    """A loaded topology together with its source locations, errors and warnings.
+
+    `topology` is None if the document has an error. `sources` maps each entity path, such as 'nodes/web1', to
+    the 'file:line' of the entity's declaration.
+    """
 
     topology: Topology | None
     sources: dict[str, str] = field(default_factory=dict)
@@ -47,31 +55,37 @@ class Document:
 
     @property
     def errors(self) -> tuple[Finding, ...]:
-        return tuple(f for f in self.findings if f.severity == "error")
+        return tuple(finding for finding in self.findings if finding.severity == "error")
 
     @property
     def warnings(self) -> tuple[Finding, ...]:
-        return tuple(f for f in self.findings if f.severity == "warning")
+        return tuple(finding for finding in self.findings if finding.severity == "warning")
 
     def require(self) -> Topology:
-        """The topology; raises InvalidTopology with every error where there is one."""
+        """Return the topology, or raise InvalidTopology with all errors if the document is invalid."""
         if self.topology is None or self.errors:
             raise InvalidTopology(self.errors)
         return self.topology
 
 
 MAX_FINDINGS = 10_000
-"""Maximum number of errors, and of warnings, that are reported for one document."""
+"""The maximum number of errors that are reported for one document. Warnings have the same limit."""
 
 TOO_MANY_ERRORS = (
     f"the check stopped at the limit of {MAX_FINDINGS:,} errors",
     "correct the errors that are listed, and check the document again",
 )
-"""The message and the remedy of the last error of a document that has more errors."""
+"""The message and the remedy that are reported when a document has more than MAX_FINDINGS errors."""
 
 
 def in_order(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Findings by file and line, each once; at one place errors come before warnings."""
+    """Sort errors and warnings by file and line, and remove duplicates.
+
+    Within one line, errors come before warnings.
+    """
     return tuple(
-        sorted(dict.fromkeys(findings), key=lambda f: (f.file, f.line, f.severity, f.path, f.message))
+        sorted(
+            dict.fromkeys(findings),
+            key=lambda finding: (finding.file, finding.line, finding.severity, finding.path, finding.message),
+        )
     )

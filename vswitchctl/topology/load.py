@@ -1,4 +1,4 @@
-"""Loads a topology from a file, a text or a graph; reports all findings at once, each with its line."""
+"""Load a topology from a file or a string, and report all errors and warnings with their line numbers."""
 
 from __future__ import annotations
 
@@ -25,25 +25,27 @@ Format = Literal["yaml", "json", "graphml"]
 FORMATS: Final[dict[str, Format]] = {".yaml": "yaml", ".yml": "yaml", ".json": "json", ".graphml": "graphml"}
 
 STANDARD_INPUT: Final = ("-", "/dev/stdin")
-"""Names of standard input on a command line."""
+"""The file names that mean standard input on the command line."""
 
 
 def load(path: str | FilePath, *, run_python: bool = False) -> Document:
-    """The document in a file, its format by its suffix. Never raises for what is in the file.
+    """Load a topology file, and choose the format by the file's extension.
 
-    run_python: a '.py' file is a program and is run only where the caller allows it: the command line does,
-    the daemon never.
+    Invalid content raises no exception. The returned document lists the errors instead.
+
+    A '.py' file is a program, and is executed only if `run_python` is true. The command line sets
+    `run_python`, but the daemon never does.
     """
     path = FilePath(path)
     source = Source(place_of_file(path))
     if path.suffix.lower() == ".py":
         return run_file(path) if run_python else _refused(source)
-    read = read_text(path, source, FORMATS)
-    return assemble(source) if read is None else load_text(*read, source.place.file)
+    text_and_format = read_text(path, source, FORMATS)
+    return assemble(source) if text_and_format is None else load_text(*text_and_format, source.place.file)
 
 
 def load_text(text: str, format: Format = "yaml", name: str = "topology") -> Document:
-    """The document in a text; `name` stands for the file in findings and sources."""
+    """Load a topology from a string. `name` is used as the file name in messages and source locations."""
     if format == "graphml":
         return assemble(read_graphml(text, name))
     source = read_json(text, name) if format == "json" else read_yaml(text, name)
@@ -59,9 +61,11 @@ def place_of_file(path: FilePath) -> Place:
 
 
 def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple[str, Format] | None:
-    """The text of a file and its format: by its suffix, or by its content without one, as standard input.
+    """Return the text and the format of a file.
 
-    None, with a finding, where it cannot be read. formats: suffixes that are read.
+    The file's extension determines the format, and `formats` lists the accepted extensions. For standard
+    input and other files without an extension, the content determines the format. If the file cannot be read,
+    add an error to `source` and return None.
     """
     suffix = path.suffix.lower()
     if suffix and suffix not in formats:
@@ -85,7 +89,7 @@ def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple
 
 
 def read_bytes(path: FilePath) -> bytes:
-    """Read at most one byte more than the maximum size: a huge file costs no memory."""
+    """Read at most MAX_BYTES + 1 bytes, which is enough to detect an oversized file without loading it."""
     if str(path) in STANDARD_INPUT:
         return sys.stdin.buffer.read(MAX_BYTES + 1)
     with path.open("rb") as file:
@@ -93,7 +97,7 @@ def read_bytes(path: FilePath) -> bytes:
 
 
 def recognized(raw: bytes) -> Format:
-    """The format of a document, by how it begins."""
+    """Detect the format of a document from its first bytes."""
     start = re.sub(rb"^\xef\xbb\xbf|^\xff\xfe|^\xfe\xff|[\0\s]+", b"", raw[:1000])
     if start.startswith(b"<"):
         return "graphml"

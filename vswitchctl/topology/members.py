@@ -1,7 +1,7 @@
-"""Members of networks as nodes of their topology, like declared ones. Pure.
+"""Add nodes to a topology for the VMs that join its networks through libvirt.
 
-A NIC is a member by naming the network in its domain's XML: see `state/members.py`. What the file declares
-takes precedence, and a NIC that collides with it is refused.
+A *member* is a NIC whose domain XML names a network of the topology. See `model/state/members.py`. The
+declarations in the topology file take precedence, so a member that conflicts with a declaration is refused.
 """
 
 from __future__ import annotations
@@ -39,18 +39,25 @@ from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 from vswitchctl.topology.queries.vm_references import JoinedInterface, claimants
 
 OTHER_TENANT: Final = "another tenant already uses the NIC's MAC address; give the NIC another MAC address"
-"""Why a NIC is refused. It does not say which tenant: the owner of the network may read it."""
+"""The message for a NIC that is refused because another tenant uses its MAC address.
+
+The message does not name the other tenant, because the owner of the NIC's network can read the message.
+"""
 
 LAST_ZONE: Final = 0xFFFF
-"""Conntrack zones of members are in the upper half, and their meters' numbers are the last ones: declared
-interfaces have the first (`intent/allocation.py`)."""
+"""The highest conntrack zone number.
+
+NICs that join through libvirt use the upper half of the zones and the highest meter numbers. Interfaces that
+the topology file declares use the lowest numbers. See `intent/allocation.py`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class _Joined:
-    """The layout of a topology with its members.
+    """The nodes, links, zones and meters of a topology, including the NICs that joined through libvirt.
 
-    sources: entity -> the entity of the file that admitted it. refused: entity -> why it has no network.
+    `sources` maps each added entity to the network or port group that admitted the entity. `refused` maps the
+    node of each refused NIC to the reason for the refusal.
     """
 
     nodes: Mapping[str, Node]
@@ -62,14 +69,22 @@ class _Joined:
 
 
 class MemberNodes:
-    """Adds the members to a topology. Where only its policy changed, the layout is the same objects."""
+    """A callable that adds the NICs which joined through libvirt to a topology, and caches the result.
+
+    If only ACLs and groups have changed, the result reuses the previous node and link objects.
+    """
 
     def __init__(self) -> None:
-        # Not a method of this object: in a reference cycle, each topology would stay after its successor.
+        # Cache a plain function, not a bound method. A bound method would create a reference cycle, which
+        # would keep outdated topologies in memory.
         self._add = Latest(partial(_added, Latest(_joined)))
 
     def __call__(self, stored: Stored, members: tuple[Member, ...]) -> Stored:
-        """members: reports of all hosts on this topology. The same arguments give the same object."""
+        """Return the stored topology with nodes for the NICs that joined through libvirt.
+
+        `members` contains the NICs that all hosts report for this topology. A repeated call with the same
+        arguments returns the same object.
+        """
         return self._add(stored, members) if members else stored
 
 
@@ -80,7 +95,7 @@ def _added(join: Latest[_Joined], stored: Stored, members: tuple[Member, ...]) -
         topology.routers,
         *(stored.zones, stored.meters, stored.home, members),
     )
-    lines = {entity: stored.source(by) or "" for entity, by in joined.sources.items()}
+    lines = {entity: stored.source(origin) or "" for entity, origin in joined.sources.items()}
     return replace(
         stored,
         topology=topology.model_copy(update={"nodes": joined.nodes, "links": joined.links}),
@@ -94,20 +109,25 @@ def _added(join: Latest[_Joined], stored: Stored, members: tuple[Member, ...]) -
 
 
 def with_members(stored: Stored, members: tuple[Member, ...]) -> Stored:
-    """A topology with its members as nodes."""
+    """Return the stored topology with nodes for `members`, the NICs that joined through libvirt."""
     return MemberNodes()(stored, members)
 
 
 def group_of(network: Network, name: str) -> tuple[str, PortGroup | None]:
-    """The port group of a NIC that names this one, and its policy; None where there is none of that name."""
+    """Return the name and the settings of the port group that a NIC requests.
+
+    An empty name selects the default port group. The settings are None if the network has no such port group.
+    """
     name = name or DEFAULT_GROUP
     return name, network.portgroups.get(name, PortGroup() if name == DEFAULT_GROUP else None)
 
 
 def bridge_for(topology: Topology, network: str, host: str) -> str | None:
-    """The bridge of a host that members of a network are linked to; None where it has none.
+    """Return the bridge of a host for the NICs that join the network through libvirt.
 
-    One that is linked to something of that network, else the first in the file. host: as in `placement`.
+    A bridge that is already linked to a node of the network is preferred. Otherwise, the host's first bridge
+    in the file is chosen. Return None if the host has no bridge. `host` is a host name as `placement` returns
+    it.
     """
     places = placement(topology)
     bridges = [
@@ -117,7 +137,7 @@ def bridge_for(topology: Topology, network: str, host: str) -> str | None:
     ]
     if len(bridges) > 1:
         linked = {
-            other for link in topology.links for end, other in link.ways if _leads(topology, end, network)
+            peer for link in topology.links for end, peer in link.ways if _leads(topology, end, network)
         }
         bridges = [name for name in bridges if name in linked] or bridges
     return next(iter(bridges), None)
@@ -145,37 +165,40 @@ def _joined(
     declared = Topology(name=name).model_copy(
         update={"nodes": nodes, "links": links, "networks": networks, "hosts": hosts, "routers": routers}
     )
-    joining = _Joining(declared, home, claimants(members, hosts))
+    collector = _Joining(declared, home, claimants(members, hosts))
     for member in effective(members):
-        joining.add(member)
-    own_zones = _numbered(joining.zones, zones, range(LAST_ZONE, 0, -1))
-    own_meters = _numbered(joining.meters, meters, reversed(NUMBERS))
+        collector.add(member)
+    member_zones = _numbered(collector.zones, zones, range(LAST_ZONE, 0, -1))
+    member_meters = _numbered(collector.meters, meters, reversed(NUMBERS))
     return _Joined(
-        {**nodes, **joining.nodes},
-        (*links, *joining.links),
-        joining.sources,
-        {**zones, **own_zones},
-        {**meters, **own_meters},
-        joining.refused,
+        {**nodes, **collector.nodes},
+        (*links, *collector.links),
+        collector.sources,
+        {**zones, **member_zones},
+        {**meters, **member_meters},
+        collector.refused,
     )
 
 
 def _numbered(wanted: Mapping[str, int], taken: Mapping[str, int], free: Iterable[int]) -> dict[str, int]:
-    """The numbers that are wanted, but for those that are taken: these become the next free one."""
-    used, found = set(taken.values()), dict[str, int]()
+    """Assign each endpoint its wanted number, or the next number from `free` if that number is in use."""
+    used, assigned = set(taken.values()), dict[str, int]()
     for end, number in wanted.items():
         if number not in used:
-            found[end] = number
+            assigned[end] = number
             used.add(number)
-    left = (number for number in free if number not in used)
-    return {end: found[end] if end in found else next(left) for end in wanted}
+    unused = (number for number in free if number not in used)
+    return {end: assigned[end] if end in assigned else next(unused) for end in wanted}
 
 
 class _Joining:
-    """Collects the nodes of members, one after the other."""
+    """A collector that builds the nodes and links for NICs that join networks through libvirt."""
 
     def __init__(self, declared: Topology, home: str, names: Mapping[tuple[str, str], list[Member]]) -> None:
-        """Prepare to add members. `names` is the result of `claimants`."""
+        """Index the addresses and NICs that the topology file declares, to detect conflicts later.
+
+        `names` maps each pair (network, domain name) to the NICs that claim the name. See `claimants`.
+        """
         self._holders = {name: nics[0].domain for name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
         self.links: list[Link] = []
@@ -215,7 +238,10 @@ class _Joining:
             self._addresses[interface.network, text.partition("/")[0]] = end
 
     def add(self, member: Member) -> None:
-        """Add a member, unless the file declares it, or its network is not in libvirt any more."""
+        """Add a NIC that joined through libvirt, or record why the NIC is refused.
+
+        The NIC is ignored if the topology file declares it, or if its network is no longer a libvirt network.
+        """
         network = self._declared.networks.get(member.network)
         if network is None or not network.libvirt:
             return
@@ -225,10 +251,10 @@ class _Joining:
         problem = member.problem or next(self._problems(member, network), "")
         group_name, group = group_of(network, member.portgroup)
         bridge = self._bridge(member)
-        by = f"networks/{member.network}"
+        origin = f"networks/{member.network}"
         if group_name in network.portgroups:
-            by = f"{by}/{group_name}"
-        self.sources.setdefault(f"nodes/{name}", by)
+            origin = f"{origin}/{group_name}"
+        self.sources.setdefault(f"nodes/{name}", origin)
         node = self.nodes.get(name) or Vm(
             kind="vm",
             tenant=network.tenant,
@@ -254,12 +280,12 @@ class _Joining:
         self._take(end, interface, member.mac)
         node = node.model_copy(update={"interfaces": {**node.interfaces, member.mac: interface}})
         self.nodes[name] = node = with_trunk(node, self._declared.networks)  # type: ignore[assignment]
-        for other in self._trunked(member, group):
-            self._macs[member.mac].append((end, other))
-        self._link(Link(ends=(end, bridge)), end, by)
+        for trunk_network in self._trunked(member, group):
+            self._macs[member.mac].append((end, trunk_network))
+        self._link(Link(ends=(end, bridge)), end, origin)
         vlans = unlinked({name: node.interfaces}, {end: bridge}, ()) if interface.trunk else ()
         for ends in vlans:
-            self._link(Link(ends=ends, kind="vlan"), ends[0], by)
+            self._link(Link(ends=ends, kind="vlan"), ends[0], origin)
         self.meters[end] = member.meter
         if interface.acls:
             self.zones[end] = member.zone
@@ -272,25 +298,27 @@ class _Joining:
         host = member.host if self._declared.hosts else HOME
         key = member.network, host
         if key not in self._bridges:
-            here = self._declared.hosts or self._home in ("", member.host)
-            self._bridges[key] = bridge_for(self._declared, member.network, host) if here else None
+            may_have_bridge = self._declared.hosts or self._home in ("", member.host)
+            self._bridges[key] = bridge_for(self._declared, member.network, host) if may_have_bridge else None
         return self._bridges[key]
 
     def _node(self, member: Member, tenant: str) -> str:
-        """The node of its machine: one for all of its NICs in networks of a tenant."""
-        machine = member.domain, tenant
-        if machine not in self._machines:
+        """Return the node name for a NIC's VM. All NICs of a VM in one tenant's networks share a node."""
+        vm_key = member.domain, tenant
+        if vm_key not in self._machines:
             names = (
                 member.name,
                 f"{member.name[:30]}-{tenant[:30]}",
                 f"{member.name[:50]}-{member.domain[:8]}",
             )
-            free = (name for name in names if name not in self._declared.nodes and name not in self.nodes)
-            self._machines[machine] = next(free, f"{tenant[:20]}-{member.domain}")
-        return self._machines[machine]
+            free_names = (
+                name for name in names if name not in self._declared.nodes and name not in self.nodes
+            )
+            self._machines[vm_key] = next(free_names, f"{tenant[:20]}-{member.domain}")
+        return self._machines[vm_key]
 
     def _trunked(self, member: Member, group: PortGroup | None) -> list[str]:
-        """Return the other networks that the NIC joins with its MAC address, as VLANs of its port group."""
+        """Return the additional networks that the NIC joins as VLANs if its port group is a trunk."""
         if group is None or not group.trunk:
             return []
         tenant = self._declared.networks[member.network].tenant
@@ -301,7 +329,7 @@ class _Joining:
         ]
 
     def _reservations(self, mac: str, networks: Iterable[str]) -> Iterator[str]:
-        """Yield the reasons why no NIC in these networks may have the MAC address."""
+        """Yield the reasons why the MAC address is invalid or reserved in the given networks."""
         if int(mac[:2], 16) & 1 or mac == "00:00:00:00:00:00":
             yield (
                 "the NIC's MAC address is a multicast address or all zeros; give the NIC another MAC address"
@@ -316,14 +344,14 @@ class _Joining:
                 )
 
     def _problems(self, member: Member, network: Network) -> Iterator[str]:
-        """Why a member is refused."""
+        """Yield the reasons why a NIC cannot join its network."""
         group, policy = group_of(network, member.portgroup)
         networks = (member.network, *self._trunked(member, policy))
         yield from self._reservations(member.mac, networks)
-        for end, other in self._macs.get(member.mac, ()):
-            if other in networks:
+        for end, owner_network in self._macs.get(member.mac, ()):
+            if owner_network in networks:
                 yield f"the NIC's MAC address is already used by '{end}'; give the NIC another MAC address"
-            elif self._declared.networks[other].tenant != network.tenant:
+            elif self._declared.networks[owner_network].tenant != network.tenant:
                 yield OTHER_TENANT
         if policy is None:
             remedy = one_of(group, network.portgroups, "the port groups are")
@@ -340,7 +368,7 @@ class _Joining:
 
 
 def addresses(members: Iterable[Member]) -> Taken:
-    """The addresses that members have."""
+    """Map each (network, IP address) of a NIC that joined through libvirt to the NIC's MAC address."""
     return {
         (member.network, text.partition("/")[0]): member.mac
         for member in members

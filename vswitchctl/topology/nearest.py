@@ -1,4 +1,4 @@
-"""Suggestions for misspelt names: 'did you mean ...?'."""
+"""Suggest corrections for misspelled names ("did you mean ...?")."""
 
 from __future__ import annotations
 
@@ -6,29 +6,38 @@ import difflib
 from collections.abc import Collection, Iterable, Sequence
 
 MOST_LISTED = 8
-"""Maximum number of names listed where none is similar."""
+"""The maximum number of names that one message lists."""
 
 MOST_COMPARED = 2000
-"""Maximum number of names compared; difflib takes about 10 us for each."""
+"""The maximum number of names to compare with a misspelled name.
+
+Each comparison with difflib takes about 10 microseconds.
+"""
 
 
 def nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
-    """The most similar known name, or None. cutoff: minimum similarity, from 0 to 1 for the same letters."""
+    """Return the name in `known` that is most similar to `name`, or None if no name is similar enough.
+
+    `cutoff` is the minimum similarity, from 0 to 1. The value 1 requires equal names, ignoring case.
+    """
     candidates = list(known)[:MOST_COMPARED]
-    lower = {candidate.lower(): candidate for candidate in reversed(candidates)}
-    found = difflib.get_close_matches(name[:64].lower(), lower, n=1, cutoff=cutoff)
-    return lower[found[0]] if found else None
+    by_lowercase = {candidate.lower(): candidate for candidate in reversed(candidates)}
+    matches = difflib.get_close_matches(name[:64].lower(), by_lowercase, n=1, cutoff=cutoff)
+    return by_lowercase[matches[0]] if matches else None
 
 
 def list_some(items: Sequence[object]) -> str:
-    """Join the first items for a message, and say how many more there are."""
+    """Return the first few items as a comma-separated list, followed by the number of omitted items."""
     listed = ", ".join(map(str, items[:MOST_LISTED]))
     return f"{listed} and {len(items) - MOST_LISTED:,} more" if len(items) > MOST_LISTED else listed
 
 
 def one_of(name: str, known: Collection[str], introduction: str) -> str:
-    """Suggest the most similar name. If there is none, list the known names, unless there are too many."""
-    near = nearest(name, known)
-    if near is not None:
-        return f"did you mean '{near}'?"
+    """Return a hint that suggests the known name which is most similar to `name`.
+
+    If no name is similar, the hint lists the known names. The hint is empty if there are too many to list.
+    """
+    similar_name = nearest(name, known)
+    if similar_name is not None:
+        return f"did you mean '{similar_name}'?"
     return f"{introduction} {list_some(list(known))}" if 0 < len(known) <= MOST_LISTED * 2 else ""

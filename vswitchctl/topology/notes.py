@@ -1,7 +1,7 @@
-"""Collect the features' notes about declarations that have no effect.
+"""Collect informational notes about declarations that have no effect, such as unused ACLs.
 
-Only `validate` and its routes in the API compute notes. Notes are never part of `Document.findings`, because
-callers treat each of those findings as an error or a warning. The module is pure.
+Only the `validate` command and the corresponding API routes compute notes. Notes are never part of
+`Document.findings`, because callers treat each entry of that list as an error or a warning.
 """
 
 from __future__ import annotations

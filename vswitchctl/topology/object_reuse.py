@@ -1,7 +1,7 @@
-"""Gives a topology the objects of another one wherever both are equal.
+"""Reuse the objects of the stored topology for the unchanged parts of a new topology.
 
-Results are memoized by the identity of a topology's parts (`memo.py`); a document that was parsed just now
-has none in common with the stored one, however little differs.
+The caches in `memo.py` compare the parts of a topology by identity. A freshly parsed topology shares no
+objects with the stored topology, so without this step even a small edit would miss every cache.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ POLICY_SECTIONS: Final = ("groups", "acls")
 """The sections of a topology that can change without an effect on its devices and addresses."""
 
 LAYOUT: Final = tuple(name for name in Topology.model_fields if name not in POLICY_SECTIONS)
-"""The fields of a topology but its groups and ACLs."""
+"""The names of all fields of a topology except its groups and ACLs."""
 
 
 def shares_layout(topology: Topology, known: Topology) -> bool:
-    """Whether all but groups and ACLs are the same objects."""
+    """Return whether two topologies share the same objects for all fields except groups and ACLs."""
     return all(getattr(topology, name) is getattr(known, name) for name in LAYOUT)
 
 
 def sharing(new: Topology, old: Topology) -> Topology:
-    """The new topology, with the old one's object for each part that is equal."""
+    """Return the topology `new`, with each unchanged part replaced by the equal object from `old`."""
     parts = {name: _shared(getattr(new, name), getattr(old, name)) for name in Topology.model_fields}
     if all(parts[name] is getattr(old, name) for name in parts):
         return old
@@ -36,16 +36,16 @@ def _shared(new: Any, old: Any) -> Any:
     if new is old:
         return old
     if isinstance(new, dict) and isinstance(old, dict):
-        found: Any = {name: _equal(value, old.get(name)) for name, value in new.items()}
-        pairs = zip(found.items(), old.items(), strict=False)
-        same = len(found) == len(old) and all(a == b and x is y for (a, x), (b, y) in pairs)
+        merged: Any = {name: _equal(value, old.get(name)) for name, value in new.items()}
+        pairs = zip(merged.items(), old.items(), strict=False)
+        is_unchanged = len(merged) == len(old) and all(a == b and x is y for (a, x), (b, y) in pairs)
     elif isinstance(new, tuple) and isinstance(old, tuple):
-        known = {one: one for one in old}
-        found = tuple(known.get(one, one) for one in new)
-        same = len(found) == len(old) and all(x is y for x, y in zip(found, old, strict=True))
+        old_items = {item: item for item in old}
+        merged = tuple(old_items.get(item, item) for item in new)
+        is_unchanged = len(merged) == len(old) and all(x is y for x, y in zip(merged, old, strict=True))
     else:
         return _equal(new, old)
-    return old if same else found
+    return old if is_unchanged else merged
 
 
 def _equal(new: Any, old: Any) -> Any:
@@ -53,13 +53,13 @@ def _equal(new: Any, old: Any) -> Any:
 
 
 def alike(new: Any, old: Any) -> bool:
-    """Whether two entities, or sections of them, are equal and have their names in the same order.
+    """Return whether two entities or sections are equal, including the order of their names.
 
-    Equality of dictionaries leaves the order out, and a namespace's default route is by the first interface
-    that has a gateway.
+    Python ignores the order when it compares dictionaries. The order matters here, because the default route
+    of a namespace uses the first interface that has a gateway.
     """
     if new is old or new != old:
         return new is old
     if isinstance(new, dict):
-        return list(new) == list(old) and all(alike(one, old[name]) for name, one in new.items())
+        return list(new) == list(old) and all(alike(entity, old[name]) for name, entity in new.items())
     return tuple(getattr(new, "interfaces", ())) == tuple(getattr(old, "interfaces", ()))

@@ -1,7 +1,8 @@
-"""The JSON Schema of the topology file (draft 2020-12), for editors: completion, hints, checks while typing.
+"""Generate the JSON Schema (draft 2020-12) of the topology file.
 
-The schema is derived from the declarations in `model/document/`. The loader is stricter, because a schema
-cannot express the checks of the whole document.
+Editors use the schema for completion, hints and validation. The schema is derived from the declarations in
+`model/document/`. The loader is stricter, because a schema cannot express checks that span the whole
+document.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
 
 
 def json_schema() -> dict[str, Any]:
-    """The schema, as plain data."""
+    """Return the JSON Schema of the topology file as a dictionary."""
     schema = Topology.model_json_schema()
     definitions = schema["$defs"]
     _names_checked(schema)
@@ -35,7 +36,8 @@ def json_schema() -> dict[str, Any]:
     schema["properties"]["acls"]["additionalProperties"] = one_or_many(rules["items"])
     for section in schema["properties"].values():
         if section.get("type") in ("object", "array"):
-            section["type"] = [section["type"], "null"]  # nothing after the colon: an empty section
+            # Allow null, because YAML reads an empty section (nothing after the colon) as null.
+            section["type"] = [section["type"], "null"]
     schema["properties"]["links"]["anyOf"].append({"type": "null"})
     add_short_forms(schema, NAME)
     schema["patternProperties"] = {f"^{EXTENSION}": {}}
@@ -45,7 +47,10 @@ def json_schema() -> dict[str, Any]:
 
 
 def json_schema_text() -> str:
-    """What `python -m vswitchctl.topology.schema > docs/topology.schema.json` writes."""
+    """Return the schema as JSON text.
+
+    To update the published schema, run `python -m vswitchctl.topology.schema > docs/topology.schema.json`.
+    """
     return json.dumps(json_schema(), indent=2) + "\n"
 
 
@@ -62,15 +67,18 @@ def _apply_declaration(properties: dict[str, Any], declared: DeclaredKey) -> Non
 
 
 def _replace(properties: dict[str, Any], key: str, checked: dict[str, Any]) -> None:
-    """Replace a key's schema by a stricter one, keeping its title, description and default."""
+    """Replace a key's schema with the stricter schema `checked`. Keep the title, description and default."""
     old = properties[key]
-    kept = {name: value for name, value in old.items() if name in ("title", "description", "default")}
+    metadata = {name: value for name, value in old.items() if name in ("title", "description", "default")}
     optional = "default" in old and old["default"] is None
-    properties[key] = {**kept, **({"anyOf": [checked, {"type": "null"}]} if optional else checked)}
+    properties[key] = {**metadata, **({"anyOf": [checked, {"type": "null"}]} if optional else checked)}
 
 
 def _names_checked(schema: Any) -> None:
-    """Require every key of a mapping to be a name: pydantic allows others beside its pattern."""
+    """Change the schema so that every key of a mapping must match the pattern for names.
+
+    pydantic generates `patternProperties`, which also accepts keys that do not match the pattern.
+    """
     for value in schema.values() if isinstance(schema, dict) else schema:
         if isinstance(value, dict | list):
             _names_checked(value)

@@ -1,7 +1,8 @@
-"""Check one node of a valid topology alone, by the checks of the whole document. Pure.
+"""Check a change to a single node without validating the whole topology again.
 
-They run over the node, what may collide with it, and all that is no endpoint, once with the change and once
-without. What only the first run finds is of the change.
+The normal checks run on a reduced topology. That topology contains the changed node, the endpoints that may
+conflict with the node, and all nodes that are not endpoints. The checks run once with the change and once
+without the change. Only the errors that the change adds are reported.
 """
 
 from __future__ import annotations
@@ -37,37 +38,41 @@ from vswitchctl.topology.validate import issues
 
 
 def change_of(topology: Topology, name: str, document: NodeDocument) -> ChangeSet:
-    """The change that puts the node in place, complete as a topology file would make it.
+    """Return the change set that adds or replaces a node, with all implied interfaces and links.
 
-    A new node is `standalone`. Raises UserError where an interface without a link could have several.
+    A new node is marked `standalone`. Raise UserError if an interface has no link and its bridge cannot be
+    chosen automatically.
     """
-    node, there = document.node, topology.nodes.get(name)
-    if there is not None and not isinstance(there, EndpointNode):
+    node, existing = document.node, topology.nodes.get(name)
+    if existing is not None and not isinstance(existing, EndpointNode):
         raise UserError(
             (
                 f"node '{name}' can be changed only through the topology file, because a node of kind "
-                f"'{there.kind}' affects the whole topology"
+                f"'{existing.kind}' affects the whole topology"
             ),
             "change the node in the topology file, and apply the file",
         )
-    standalone = there.standalone if there is not None else True
+    standalone = existing.standalone if existing is not None else True
     interfaces = {
-        one: interface.model_copy(update={"chosen": document.addresses.get(one, interface.chosen)})
+        interface_name: interface.model_copy(
+            update={"chosen": document.addresses.get(interface_name, interface.chosen)}
+        )
         if interface.chosen is not None
         else interface
-        for one, interface in node.interfaces.items()
+        for interface_name, interface in node.interfaces.items()
     }
     node = node.model_copy(update={"standalone": standalone or node.standalone, "interfaces": interfaces})
     links = document.links if document.links is not None else tuple(_links(topology, name, node))
-    stranger = next((link for link in links if not is_of(link, name)), None)
-    if stranger is not None:
+    unrelated_link = next((link for link in links if not is_of(link, name)), None)
+    if unrelated_link is not None:
         raise UserError(
-            f"the link {' - '.join(stranger.ends)} does not connect to node '{name}'",
+            f"the link {' - '.join(unrelated_link.ends)} does not connect to node '{name}'",
             f"write the 'ends' of each link in the form ['{name}:INTERFACE', BRIDGE]",
         )
-    # As a document: 'trunk: all' and VLAN interfaces stand for more interfaces and links.
+    # Validate the node as part of a small topology. This step adds the interfaces and links that 'trunk: all'
+    # and VLAN interfaces imply.
     switches = {end: topology.nodes[end] for link in links for end in link.ends if end in topology.nodes}
-    whole = Topology.model_validate(
+    expanded = Topology.model_validate(
         {
             "name": topology.name,
             "networks": topology.networks,
@@ -75,22 +80,22 @@ def change_of(topology: Topology, name: str, document: NodeDocument) -> ChangeSe
             "links": links,
         }
     )
-    complete = whole.nodes[name]
+    complete = expanded.nodes[name]
     return node_change_set(
-        topology, name, complete if isinstance(complete, EndpointNode) else node, whole.links
+        topology, name, complete if isinstance(complete, EndpointNode) else node, expanded.links
     )
 
 
 def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link]:
-    """The present link of each interface, else one to the only bridge."""
+    """Yield the existing link of each interface, or a new link if exactly one bridge is available."""
     present = {end: link for link in links_at(topology, name) for end in link.ends if link.kind != "vlan"}
     bridges = [
-        other
-        for other, one in topology.nodes.items()
-        if isinstance(one, Bridge | LinuxBridge) and node.host in (None, one.host)
+        bridge_name
+        for bridge_name, bridge in topology.nodes.items()
+        if isinstance(bridge, Bridge | LinuxBridge) and node.host in (None, bridge.host)
     ]
     names = node.nics if isinstance(node, Vm) else node.interfaces
-    for end in (f"{name}:{one}" for one in names if not tag_of(one) or base_of(one) not in names):
+    for end in (f"{name}:{nic}" for nic in names if not tag_of(nic) or base_of(nic) not in names):
         if end in present:
             yield present[end]
         elif len(bridges) == 1:
@@ -107,15 +112,18 @@ def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ..
     """Return the errors that the change of one node adds to a valid topology. The paths refer to `after`."""
     names = _concerned(before, after, name) | _related_by_keys(after, name)
     former, part = part_with(before, names), part_with(after, names)
-    found = list(_errors(part, after, name))
-    known = {key for key, _ in _errors(former, before, name)} if found else set()
-    return (*(issue for key, issue in found if key not in known), *taken_over(part, former))
+    errors = list(_errors(part, after, name))
+    former_errors = {key for key, _ in _errors(former, before, name)} if errors else set()
+    return (*(issue for key, issue in errors if key not in former_errors), *taken_over(part, former))
 
 
 def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[object, ...], Issue]]:
-    """Errors of a part of a topology, with what each is about, wherever its link stands among the links."""
-    # Nodes that were left out are not unknown.
-    left_out = frozenset(f"nodes/{one}" for one in whole.nodes if one not in part.nodes and one != name)
+    """Yield the errors of a reduced topology, each with a key for comparing errors between versions.
+
+    The key identifies a link by name, because the link's index can differ between versions.
+    """
+    # Mark the nodes that the reduced topology omits, so that the checks do not report them as unknown.
+    left_out = frozenset(f"nodes/{node}" for node in whole.nodes if node not in part.nodes and node != name)
     for issue in issues(part, left_out):
         path = issue.path
         if len(path) > 1 and path[0] == "links" and isinstance(path[1], int):
@@ -140,7 +148,7 @@ def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
 
 
 def part_with(topology: Topology, names: Collection[str]) -> Topology:
-    """Everything that is no endpoint, the endpoints with these names, and the links of all these."""
+    """Return a copy of the topology that omits each endpoint not in `names`, and its links."""
     nodes = {
         name: node
         for name, node in topology.nodes.items()
@@ -156,14 +164,15 @@ def part_with(topology: Topology, names: Collection[str]) -> Topology:
 
 
 def _concerned(before: Topology, after: Topology, name: str) -> frozenset[str]:
-    """The node, and endpoints with an address or MAC that it has, or had."""
-    own = {
+    """Return the changed node and the nodes that share one of its old or new IP or MAC addresses."""
+    node_addresses = {
         key
         for topology in (before, after)
         for _, key in _identities(topology, [name] if name in topology.nodes else [], derived=True)
     }
-    # Derived MACs differ, as names do. Deriving those of all endpoints takes long, so it is done where a
-    # declared one looks like them.
+    # Generated MAC addresses are derived from unique names, so they do not collide with each other.
+    # Generating the addresses of all endpoints is slow, and is needed only if the node declares a MAC address
+    # with the prefix of generated addresses.
     nodes = [topology.nodes.get(name) for topology in (before, after)]
     derived = any(
         (interface.mac or text).startswith(DERIVED)
@@ -172,12 +181,19 @@ def _concerned(before: Topology, after: Topology, name: str) -> frozenset[str]:
         for text, interface in node.interfaces.items()
     )
     return frozenset(
-        (name, *(other for other, key in _identities(after, after.nodes, derived) if key in own))
+        (
+            name,
+            *(
+                node_name
+                for node_name, key in _identities(after, after.nodes, derived)
+                if key in node_addresses
+            ),
+        )
     )
 
 
 def _related_by_keys(topology: Topology, name: str) -> set[str]:
-    """Return the nodes that the keys of a node refer to, and the nodes whose keys refer to that node."""
+    """Return the nodes that the given node refers to, and the nodes that refer to the given node."""
     related: set[str] = set()
     for path, end in endpoint_references(topology):
         if path[0] == "nodes" and name in (pair := (str(path[1]), split_end(end)[0])):
@@ -188,7 +204,10 @@ def _related_by_keys(topology: Topology, name: str) -> set[str]:
 def _identities(
     topology: Topology, names: Collection[str], derived: bool
 ) -> Iterator[tuple[str, tuple[str, str]]]:
-    """(node, (network, address or MAC)) of interfaces. derived: with the MACs that are not declared."""
+    """Yield (node name, (network, address)) for each IP and MAC address of the named nodes.
+
+    Generated MAC addresses are included only if `derived` is true.
+    """
     for name in names:
         node = topology.nodes[name]
         for interface_name, interface in node.interfaces.items() if isinstance(node, EndpointNode) else ():

@@ -1,4 +1,7 @@
-"""Nodes that were added one by one stay when a topology file is applied that does not have them. Pure."""
+"""Preserve standalone nodes when a topology file is applied that does not declare them.
+
+A standalone node is a node that was added individually, not through the topology file.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from vswitchctl.model.topology import EndpointNode, Topology, split_end
 
 
 def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, ...]:
-    """The standalone nodes of the stored topology that a document lacks."""
+    """Return the names of the individually added nodes that are in `former` but not in `topology`."""
     nodes = former.nodes.items() if former is not None and former.nodes is not topology.nodes else ()
     return tuple(
         name
@@ -18,7 +21,10 @@ def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, 
 
 
 def with_standalone_nodes(topology: Topology, former: Topology | None) -> Topology:
-    """The document with the standalone nodes that it lacks, and their links."""
+    """Return `topology` with its missing standalone nodes and their links copied from `former`.
+
+    A standalone node is a node that was added individually, not through the topology file.
+    """
     names = frozenset(standalone_nodes(topology, former))
     if former is None or not names:
         return topology
@@ -28,13 +34,13 @@ def with_standalone_nodes(topology: Topology, former: Topology | None) -> Topolo
 
 
 def sources_at(names: Collection[str], sources: Mapping[str, str]) -> dict[str, str]:
-    """The sources of these nodes, their interfaces and links."""
-    found = {}
+    """Return the source locations ('file:line') of the named nodes and of their interfaces and links."""
+    node_sources = {}
     for entity, source in sources.items():
         section, _, rest = entity.partition("/")
         ends = (
             rest.split("--") if section == "links" else [rest] if section in ("nodes", "interfaces") else []
         )
         if any(split_end(end)[0] in names for end in ends):
-            found[entity] = source
-    return found
+            node_sources[entity] = source
+    return node_sources

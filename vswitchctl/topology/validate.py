@@ -1,4 +1,4 @@
-"""Validation of a document: its shape, then its meaning, by every check over the whole of it. Pure."""
+"""Validate a topology document: first check its structure, then run all semantic checks."""
 
 from __future__ import annotations
 
@@ -39,7 +39,11 @@ from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 
 
 def assemble(source: Source) -> Document:
-    """The Document of a source. Where reading failed, its findings alone. Never raises."""
+    """Validate a parsed file and return the resulting `Document`.
+
+    Invalid input raises no exception. If the file could not be parsed, the document contains only the errors
+    and warnings from reading the file.
+    """
     if source.data is None:
         if not source.findings:
             source.error(
@@ -74,7 +78,7 @@ def _with_new(source: Source, findings: Iterable[Finding]) -> list[Finding]:
 
 
 def _router_rules(name: str, router: Router) -> Iterator[tuple[str, Path]]:
-    """(entity path, path in the document) of each route, floating address and port forward."""
+    """Yield (entity path, path in the document) for each route, floating IP and port forward of a router."""
     for index in range(len(router.routes)):
         yield f"routers/{name}/{index + 1}", ("routers", name, "routes", index)
     for number, address in enumerate(router.floating, 1):
@@ -84,16 +88,17 @@ def _router_rules(name: str, router: Router) -> Iterator[tuple[str, Path]]:
 
 
 def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[str, str]:
-    """Entity ('nodes/web1', 'interfaces/web1:eth0', 'links/a--b', 'topology') -> 'file:line'.
+    """Map the path of each entity to the 'file:line' at which the entity is declared.
 
-    A rule of an ACL and a route of a router is an entity's path and its number, from 1: 'acls/web/3'; a port
-    group its network's path and its name: 'networks/web/db'.
+    Examples of paths are 'nodes/web1', 'interfaces/web1:eth0', 'links/a--b' and 'topology'. ACL rules and the
+    routes of routers are numbered from 1, as in 'acls/web/3'. The path of a port group includes its network,
+    as in 'networks/web/db'.
     """
     sources = {"topology": str(place(("name",)))}
     for section in ("hosts", "tenants", "networks", "nodes"):
         for name in getattr(topology, section):
             sources[f"{section}/{name}"] = str(place((section, name)))
-    groups = ((name, group) for name, one in topology.networks.items() for group in one.portgroups)
+    groups = ((name, group) for name, network in topology.networks.items() for group in network.portgroups)
     for name, group in groups:
         sources[f"networks/{name}/{group}"] = str(place(("networks", name, "portgroups", group)))
     for end in topology.endpoints():
@@ -106,7 +111,7 @@ def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[s
         for index in range(len(rules)):
             sources[f"acls/{name}/{index + 1}"] = str(place(("acls", name, index)))
     for name, router in topology.routers.items():
-        sources |= {path: str(place(at)) for path, at in _router_rules(name, router)}
+        sources |= {path: str(place(document_path)) for path, document_path in _router_rules(name, router)}
     for number, link in enumerate(topology.links):
         sources[f"links/{link_name(link)}"] = str(place(("links", number)))
     return sources
@@ -162,7 +167,7 @@ BASE_CHECKS: Final = CheckHooks(
     ),
     policy=(check_names.policy_descriptions,),
 )
-"""The checks that belong to no feature."""
+"""The general checks of a topology. Each feature adds its own checks through `CheckHooks`."""
 
 
 @cache
@@ -177,7 +182,10 @@ def all_checks() -> CheckHooks:
 
 
 def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator[Issue]:
-    """Every issue, by check. broken: entities that are missing in `topology` because they are malformed."""
+    """Run all checks on a topology and yield their errors and warnings.
+
+    `broken` lists the entities that were left out of `topology` because they are malformed.
+    """
     try:
         topology = with_chosen_addresses(topology)
     except NoAddressLeft as error:
@@ -221,16 +229,21 @@ def validate(
     place: Callable[[Path], Place] = lambda _: Place("topology"),
     broken: frozenset[str] = frozenset(),
 ) -> tuple[Finding, ...]:
-    """Every semantic finding of a topology. place: where a path of the topology was written."""
+    """Run all semantic checks on a topology, and return the errors and warnings sorted by line.
+
+    The function `place` returns the file and line for a path in the topology.
+    """
     return in_order(finding_at(issue, place(issue.path)) for issue in issues(topology, broken))
 
 
 class _Submitted:
-    """As `validate`, of topologies that are sent one after another: only what changed is checked again.
+    """A validator that caches its last result, and checks only the changed parts of the next topology.
 
-    A plan needs the errors and then the warnings of a document, and mostly an apply of the same follows.
-    Where groups and ACLs alone differ from the last one, so do only the issues of the policy checks.
-    The tightened checks yield only warnings here. `new_value_errors` refuses new values.
+    The cache helps because a plan validates a document twice, for errors and for warnings, and an apply of
+    the same document usually follows. If only groups and ACLs have changed, only their checks run again.
+
+    The checks in `CheckHooks.tightened` reject values that an earlier release accepted. This validator
+    reports such values as warnings, and `new_value_errors` refuses the values that are not already stored.
     """
 
     def __init__(self) -> None:
@@ -242,8 +255,13 @@ class _Submitted:
     def __call__(
         self, topology: Topology, place: Callable[[Path], Place] = lambda _: Place("topology")
     ) -> tuple[Finding, ...]:
-        """Equal content that was parsed again is not checked again either."""
-        layout, policy = (of(half) for of, half in zip(self._contents, self._halves(topology), strict=True))
+        """Return the errors and warnings of a topology.
+
+        The cache compares content, so a document that was parsed a second time is not checked again.
+        """
+        layout, policy = (
+            digest(half) for digest, half in zip(self._contents, self._halves(topology), strict=True)
+        )
         last = self._last
         if last[0] != (layout, policy):
             self._last = last = (layout, policy), tuple(self._found(topology, layout))
@@ -256,15 +274,17 @@ class _Submitted:
             yield from issues(topology)
             return
         subject = Subject(complete)
-        if complete is not topology:  # by what groups and ACLs name, too
+        # Compute the cache key again after assigning automatic addresses, because the assignment also depends
+        # on the addresses that groups and ACLs name.
+        if complete is not topology:
             layout = _content(self._halves.layout(complete))
-        known = self._of_layout
-        if known[0] != layout:
-            self._of_layout = known = (
+        cached = self._of_layout
+        if cached[0] != layout:
+            self._of_layout = cached = (
                 layout,
                 tuple(_found((*all_checks().layout, _tightened_warnings), subject)),
             )
-        yield from known[1]
+        yield from cached[1]
         yield from _found(all_checks().policy, subject)
 
 
@@ -283,10 +303,9 @@ def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[F
 def validate_edit(
     topology: Topology, known: Topology | None, place: Callable[[Path], Place] = lambda _: Place("topology")
 ) -> tuple[Finding, ...]:
-    """Errors of a topology that replaces a valid one, without warnings.
+    """Return the errors, but not the warnings, of a topology that replaces the valid topology `known`.
 
-    Where nothing but ACLs and groups differs from `known`, only issues that these can have caused are
-    checked.
+    If only ACLs and groups have changed, run only the checks that these changes can affect.
     """
     if known is None or not shares_layout(topology, known):
         topology = with_standalone_nodes(topology, known)
@@ -296,18 +315,24 @@ def validate_edit(
             issue = _without_address(error)
             return (finding_at(issue, place(issue.path)),)
     if known is None or not _same_layout(topology, known):
-        found = validate_submitted(topology, place)
-        lost = automatic_addresses.taken_over(topology, known) if known is not None else ()
-        found = in_order((*found, *(finding_at(issue, place(issue.path)) for issue in lost)))
+        findings = validate_submitted(topology, place)
+        address_conflicts = automatic_addresses.taken_over(topology, known) if known is not None else ()
+        findings = in_order(
+            (*findings, *(finding_at(issue, place(issue.path)) for issue in address_conflicts))
+        )
     else:
-        found = validate_policy(policy_subject(topology, known), place)
-    return tuple(finding for finding in found if finding.severity == "error")
+        findings = validate_policy(policy_subject(topology, known), place)
+    return tuple(finding for finding in findings if finding.severity == "error")
 
 
 def new_value_errors(
     topology: Topology, place: Callable[[Path], Place], stored_versions: Callable[[], Iterable[Topology]]
 ) -> tuple[Finding, ...]:
-    """Return the errors of the tightened checks that no stored version of the topology has."""
+    """Return errors for newly added values that only an earlier release would have accepted.
+
+    The errors come from `CheckHooks.tightened`. An error is omitted if a stored version of the topology
+    already has the same error.
+    """
     errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]
     for stored in stored_versions() if errors else ():
         accepted = set(_tightened_issues(Subject(stored)))
@@ -330,7 +355,7 @@ def _same_layout(topology: Topology, known: Topology) -> bool:
 
 
 def policy_subject(topology: Topology, stored: Topology) -> Subject:
-    """Return a subject that limits the checks to the ACLs and groups that differ from the stored topology."""
+    """Return a `Subject` that limits the checks to the ACLs and groups that differ from `stored`."""
     changed = set[tuple[str, str]]()
     for section in POLICY_SECTIONS:
         new, old = getattr(topology, section), getattr(stored, section)
@@ -339,5 +364,5 @@ def policy_subject(topology: Topology, stored: Topology) -> Subject:
 
 
 def finding_at(issue: Issue, at: Place) -> Finding:
-    """Return an issue together with its file and line."""
+    """Convert an `Issue` to a `Finding` by adding the file name and line number."""
     return Finding(issue.severity, at.file, at.line, path_text(issue.path), issue.message, issue.remedy)
