@@ -1,1 +1,1 @@
-"""What the commands share: the client of the API, global options, output."""
+"""Code that all commands share: the API client, the global options and the output functions."""

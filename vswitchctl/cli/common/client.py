@@ -1,6 +1,7 @@
 """The client of the daemon's REST API, which all commands use.
 
-Each method imports the views that it returns, because each module of views slows the start of a command.
+Each method imports its own reply models (views), because importing all models would slow the start of every
+command.
 """
 
 from __future__ import annotations
@@ -47,9 +48,9 @@ def quote_name(name: str) -> str:
 
 
 class Client(Transport):
-    """The requests that have several steps, or that several commands share.
+    """An API client with methods for the requests that have several steps or that several commands use.
 
-    A command sends any other request with `one`, `list`, `send` or `stream`.
+    For any other request, a command calls the inherited method `one`, `list`, `send` or `stream`.
     """
 
     def __init__(
@@ -60,10 +61,10 @@ class Client(Transport):
         *,
         validate: bool = True,
     ) -> None:
-        """Prepare to send requests, as `Transport` describes.
+        """Create a client. `Transport` describes the arguments `daemon`, `host` and `missing`.
 
-        If `validate` is false, operations and the results of `plan` and `faults` are returned as `JsonObject`
-        instead of as views. The caller may then use only their JSON fields, and pydantic is not imported.
+        If `validate` is false, the client returns operations, plans and faults as `JsonObject` and does not
+        import pydantic. The caller may then use only the JSON fields of these replies.
         """
         super().__init__(daemon, host, missing)
         self._validate = validate
@@ -104,10 +105,11 @@ class Client(Transport):
         wait: float | None = None,
         confirm: int | None = None,
     ) -> OperationView:
-        """wait: seconds to wait for the end, where no progress is to be shown meanwhile.
+        """Start applying a topology, and return the operation.
 
-        confirm: seconds until the change is rolled back, unless it is confirmed. name: of the topology in a
-        file, as its plan has it.
+        `name` is the topology's name from the plan, and is needed only if `document` is a YAML file. `wait`
+        is the number of seconds to wait for the operation, for callers that show no progress. `confirm` is
+        the number of seconds after which the daemon rolls back an unconfirmed change.
         """
         name = name if isinstance(document, YamlFile) else document.topology.name
         path = f"/topologies/{quote_name(name)}"
@@ -143,7 +145,7 @@ class Client(Transport):
         return self._parse(content, OperationView)
 
     def policy(self, topology: str, section: str, name: str) -> Any:
-        """One ACL or group, as a topology file has it."""
+        """Return one ACL or group in the format of a topology file."""
         with self._suggest_topology(topology):
             path = f"/topologies/{quote_name(topology)}/{section}/{quote_name(name)}"
             return self.get_json(path)
@@ -156,7 +158,7 @@ class Client(Transport):
         expected_generation: int | None = None,
         wait: float | None = None,
     ) -> OperationView:
-        """Put one ACL or group in place, or remove it. wait: as for `apply`."""
+        """Add, replace or remove one ACL or group. Wait at most `wait` seconds for the result."""
         path = f"/topologies/{quote_name(topology)}/{change.section}/{quote_name(change.name)}"
         query: dict[str, Any] = {"expected": expected_generation}
         with self._suggest_topology(topology):
@@ -175,7 +177,7 @@ class Client(Transport):
             return self._write("PUT", path, body, wait, **query, source=change.source, lines=lines)
 
     def node(self, topology: str, name: str) -> Any:
-        """A node and its links, as a topology file has them."""
+        """Return a node and its links in the format of a topology file."""
         with self._suggest_topology(topology):
             return self.get_json(f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}")
 
@@ -189,7 +191,10 @@ class Client(Transport):
         expected_generation: int | None = None,
         wait: float | None = None,
     ) -> OperationView:
-        """Put a node with its links in place, or remove it where document is None. wait: as for `apply`."""
+        """Add or replace a node and its links. If `document` is None, remove the node.
+
+        `wait` is the maximum number of seconds to wait for the operation to finish.
+        """
         path = f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}"
         query: dict[str, Any] = {"expected": expected_generation}
         with self._suggest_topology(topology):
@@ -198,7 +203,7 @@ class Client(Transport):
             return self._write("PUT", path, document, wait, **query, source=source or None)
 
     def plan_node(self, topology: str, name: str, document: NodeDocument | None) -> PlanView:
-        """What `change_node` would do."""
+        """Return the plan for adding, replacing or removing a node, without applying the change."""
         from vswitchctl.model.views.plan import PlanView
 
         with self._suggest_topology(topology):
@@ -212,21 +217,21 @@ class Client(Transport):
             return self._write("DELETE", path, None, None, expected=expected_generation)
 
     def history(self, name: str) -> tuple[GenerationView, ...]:
-        """The generations that are kept, ascending; of a destroyed topology too."""
+        """Return the stored generations of an applied or destroyed topology, oldest first."""
         from vswitchctl.model.views.entities import GenerationView
 
         with self._suggest_topology(name):
             return self.list(f"/topologies/{quote_name(name)}/history", GenerationView)
 
     def changes(self, latest: int | None = None) -> tuple[GenerationView, ...]:
-        """The latest generations of all topologies, ascending by time; of destroyed ones too."""
+        """Return the latest generations of all applied and destroyed topologies, oldest first."""
         from vswitchctl.model.views.entities import GenerationView
 
         views = self.list("/topologies:history", GenerationView, latest=latest)
         return tuple(sorted(views, key=lambda view: view.time.timestamp() if view.time else 0.0))
 
     def generation(self, name: str, number: int) -> TopologyDocument:
-        """What was stored in a generation."""
+        """Return the topology document that was stored as the given generation."""
         from vswitchctl.model.views.topology import TopologyDocument
 
         return self.one("GET", f"/topologies/{quote_name(name)}/history/{number}", TopologyDocument)
@@ -238,7 +243,10 @@ class Client(Transport):
         return self._write("POST", path, None, None, expected=expected_generation, generation=generation)
 
     def events(self, operation_id: str, seconds: float) -> Iterator[OperationView]:
-        """The operation as it changes, to its end or for `seconds`. Raises Unreachable where that breaks."""
+        """Yield each new state of an operation, until the operation ends or `seconds` have passed.
+
+        Raise Unreachable if the daemon closes the connection earlier.
+        """
         deadline = time.monotonic() + seconds
         path = f"/operations/{quote_name(operation_id)}/events"
         view: OperationView | None = None
@@ -250,25 +258,26 @@ class Client(Transport):
             raise self._disconnect_error()
 
     def follow(self, query: dict[str, Any]) -> Iterator[EventView]:
-        """The event stream: the backlog, and then each event as it happens, without end.
+        """Yield the daemon's recent events, and then yield each new event indefinitely.
 
-        Resumes after the last event where the connection is lost; after a restart of the daemon, with the new
-        one's backlog. Raises Unreachable where it does not answer at first.
+        After a lost connection, the stream resumes after the last received event. After a restart of the
+        daemon, the stream resumes with the recent events of the new daemon. Raise Unreachable if the first
+        connection fails.
         """
         from vswitchctl.cli.reconnect import Reconnect
         from vswitchctl.model.views.events import EventView
 
-        reconnect, last = Reconnect(), dict[str, str]()
+        reconnect, resume_headers = Reconnect(), dict[str, str]()
         while True:
             try:
-                with self.call("GET", "/events", query, last) as response:
+                with self.call("GET", "/events", query, resume_headers) as response:
                     reconnect.reached()
                     for line in response.iter_lines():
                         if line.startswith("id: "):
-                            seen = {"Last-Event-ID": line.removeprefix("id: ")}
+                            event_headers = {"Last-Event-ID": line.removeprefix("id: ")}
                         elif line.startswith("data: "):
                             yield self._parse(line.removeprefix("data: "), EventView)
-                            last = seen
+                            resume_headers = event_headers
                 raise self._disconnect_error()
             except RetryableError as error:
                 reconnect.lost(error)
@@ -288,9 +297,10 @@ class Client(Transport):
         return self.list("/health", HealthView, faults="true")
 
     def health_if_known(self) -> tuple[HealthView, ...]:
-        """Return the health of all parts, or nothing if the daemon is of an older release.
+        """Return the health of all parts of the network, or nothing if the daemon is too old to report it.
 
-        The caller shows the health beside another list, which already reports the hosts that do not reply.
+        This request does not record unreachable hosts, because the caller's main request already reports
+        them.
         """
         from vswitchctl.model.views.health import HealthView
 
@@ -303,14 +313,14 @@ class Client(Transport):
             self._missing = missing_hosts
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
-        """Progress; the last one has the result."""
+        """Verify a topology, and yield progress reports. The last report contains the result."""
         from vswitchctl.model.views.verify import VerifyProgress
 
         path = f"/topologies/{quote_name(request.topology)}:verify"
-        asked = {"from": request.source, "to": request.to, "limit": request.limit, "format": "ndjson"}
+        query = {"from": request.source, "to": request.to, "limit": request.limit, "format": "ndjson"}
         with self._suggest_topology(request.topology):
             progress = None
-            for progress in self.stream("GET", path, VerifyProgress, **asked):
+            for progress in self.stream("GET", path, VerifyProgress, **query):
                 yield progress
             if progress is None or progress.result is None:
                 raise self._disconnect_error()
@@ -321,13 +331,19 @@ class Client(Transport):
         return self.list("/acls", AclRuleView)
 
     def acl_log(self, after: int = 0, wait: float = 0.0) -> tuple[AclLogLine, ...]:
-        """Lines above a number; waits for one for `wait` seconds (at most 5) where there is none."""
+        """Return the ACL log lines whose number is greater than `after`.
+
+        If there is no such line, the daemon waits up to `wait` seconds (at most 5) for a new line.
+        """
         from vswitchctl.model.views.acls import AclLogLine
 
         return self.list("/acls/log", AclLogLine, after=after, wait=wait)
 
     def migrate(self, domain: str, request: MigrationRequest) -> Iterator[MigrationProgress]:
-        """Progress; the last one is of phase 'done'. Raises UserError where it stays."""
+        """Migrate a VM, and yield progress reports until the phase is 'done'.
+
+        Raise UserError if the migration fails.
+        """
         from vswitchctl.model.views.vms import MigrationProgress
 
         last = None
@@ -339,20 +355,23 @@ class Client(Transport):
             raise self._disconnect_error()
 
     def evacuate(self, request: EvacuationRequest) -> Iterator[EvacuationProgress]:
-        """Progress of each guest; the last one of each is of phase 'done' or 'failed'."""
+        """Migrate the VMs off a host, and yield progress reports for each VM.
+
+        The last report for each VM has the phase 'done' or 'failed'.
+        """
         from vswitchctl.model.views.vms import EvacuationProgress
 
-        open_ = set[str]()
+        migrating = set[str]()
         for step in self.stream("POST", "/evacuation", EvacuationProgress, request):
             ended = step.phase in ("done", "failed")
-            open_ = open_ - {step.guest} if ended else open_ | {step.guest}
+            migrating = migrating - {step.guest} if ended else migrating | {step.guest}
             yield step
-        if open_:
+        if migrating:
             raise self._disconnect_error()
 
     @contextmanager
     def _suggest_topology(self, name: str) -> Iterator[None]:
-        """To an unknown topology name, add the nearest known one."""
+        """Add a suggestion of a similar name to the NotFound error for an unknown topology."""
         try:
             yield
         except NotFound as error:
@@ -365,7 +384,10 @@ class Client(Transport):
 
 
 def _remedy(name: str, known: list[str], listing: str) -> str:
-    """For an unknown name: the nearest known one, else the few known ones, else where they are listed."""
+    """Return the advice for an unknown topology name.
+
+    The advice is the most similar name, a short list of all names, or the command that lists the topologies.
+    """
     from vswitchctl.topology.nearest import one_of
 
     return one_of(name, known, "choose from") or (

@@ -1,6 +1,7 @@
-"""Shell completion of names, which the daemon is asked for. After any failure there are no suggestions.
+"""Shell completion of object names, which are requested from the daemon.
 
-Names come from the documents of topologies, so no switch is asked.
+The names come from the stored topologies, so completion does not query Open vSwitch. If a request fails,
+completion suggests nothing.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
 
 SECONDS = scaled(3.0)
-"""Timeout of all the daemon's answers; only a silent one takes as long."""
+"""The total number of seconds for which completion waits for the daemon's replies."""
 
 Document = dict[str, Any]
 Completer = Callable[[typer.Context, str], list[str]]
@@ -33,19 +34,19 @@ def _daemon(ctx: typer.Context) -> Iterator[Client]:
     from vswitchctl.cli.common.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
 
-    # No callback runs during completion, so --socket and --url have not been processed yet.
-    asked, given = invocation(ctx), ctx.find_root().params
-    asked.url = given.get("url") or None
-    asked.socket, asked.token_file, asked.ca_file = (
-        Path(given[name]) if given.get(name) else None for name in ("socket", "token_file", "ca_file")
+    # Typer runs no callbacks during completion, so --socket and --url have not been processed yet.
+    options, params = invocation(ctx), ctx.find_root().params
+    options.url = params.get("url") or None
+    options.socket, options.token_file, options.ca_file = (
+        Path(params[name]) if params.get(name) else None for name in ("socket", "token_file", "ca_file")
     )
     with Client(daemon_at(ctx)) as client:
         yield client
 
 
 def _documents(client: Client) -> Iterator[Document]:
-    """Every stored topology, as JSON."""
-    # Every host has all documents, so the request goes to no other host.
+    """Yield every stored topology as JSON data."""
+    # Every host stores all topologies, so the daemon does not need to query other hosts.
     for view in client.get_json("/topologies", host="."):
         yield client.get_json(f"/topologies/{quote(view['name'], safe='')}", host=".")["document"]
 
@@ -58,28 +59,30 @@ def completing(
     names: Callable[[Document], Iterable[str]],
     documents: Callable[[Client], Iterable[Document]] = _documents,
 ) -> Completer:
-    """names: of one document."""
+    """Create a completion callback. `names` extracts the candidate names from one JSON document."""
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
         from vswitchctl.errors import VswitchctlError
 
-        found: set[str] = set()
+        matches: set[str] = set()
         daemon = contextlib.ExitStack()
         failures = (VswitchctlError, ValueError, KeyError, TypeError, OSError)
 
         def ask(client: Client) -> None:
             with contextlib.suppress(*failures), daemon:
                 for document in documents(client):
-                    found.update(name for name in names(document) if name.startswith(incomplete))
+                    matches.update(name for name in names(document) if name.startswith(incomplete))
 
         with contextlib.suppress(*failures):
-            # In a thread: nothing else bounds the look-up of a daemon's name, or many answers, each in time.
-            # The time begins once all modules are loaded: on a busy machine that alone takes seconds.
-            asking = Thread(target=ask, args=(daemon.enter_context(_daemon(ctx)),), daemon=True)
-            asking.start()
-            asking.join(SECONDS)
-            if not asking.is_alive():
-                return sorted(name for name in found if escape_line(name) == name)  # The shell prints names.
+            # The requests run in a thread, because socket timeouts limit neither the DNS lookup nor the total
+            # time of several requests. The timeout starts after the imports, which can take seconds on a busy
+            # host.
+            thread = Thread(target=ask, args=(daemon.enter_context(_daemon(ctx)),), daemon=True)
+            thread.start()
+            thread.join(SECONDS)
+            if not thread.is_alive():
+                # The shell prints the names, so omit names that contain control characters.
+                return sorted(name for name in matches if escape_line(name) == name)
         return []
 
     return complete
@@ -112,7 +115,7 @@ bridges = completing(
 
 
 def tables(incomplete: str) -> list[str]:
-    """Complete the last of several names with commas."""
+    """Complete the last name in a comma-separated list of OpenFlow table names."""
     from vswitchctl.pipeline.tables import TABLES
 
     before, comma, last = incomplete.rpartition(",")
@@ -160,4 +163,4 @@ BridgeArgument = Annotated[
         autocompletion=bridges,
     ),
 ]
-"""Options and arguments of several commands, with completion."""
+"""The optional BRIDGE argument that several commands share, with shell completion."""

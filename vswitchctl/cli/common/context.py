@@ -19,10 +19,11 @@ if TYPE_CHECKING:
 
 @dataclass
 class Invocation:
-    """socket: of --socket. json: the command answers in JSON, its errors too.
+    """The global options and the state of one run of the command line.
 
-    url, token_file, ca_file: of a daemon elsewhere, which takes the place of the socket.
-    host: the one that is asked about; None: all of them. missing: hosts that did not answer -> why.
+    `socket` is the value of --socket. If `json` is true, the command prints its result and its errors as
+    JSON. `url`, `token_file` and `ca_file` select a remote daemon instead of the socket. `host` is the host
+    to query, or None for all hosts. `missing` maps each host that did not reply to the reason.
     """
 
     socket: Path | None = None
@@ -35,10 +36,10 @@ class Invocation:
 
 
 def invocation(ctx: typer.Context) -> Invocation:
-    found = ctx.find_root().obj
-    if not isinstance(found, Invocation):
+    options = ctx.find_root().obj
+    if not isinstance(options, Invocation):
         raise TypeError("internal error: the global command-line options were not initialized")
-    return found
+    return options
 
 
 def _remember_json(ctx: typer.Context, value: bool) -> bool:
@@ -86,9 +87,11 @@ OutOption = Annotated[
 
 
 def settings(ctx: typer.Context, **given: str | None) -> Settings:
-    """Options first, then VSWITCHCTL_* of the environment, the file, the defaults. Raises UserError.
+    """Load the settings. Raise UserError if a setting is invalid.
 
-    given: by the names of settings, what a command's own options say; None: nothing.
+    The order of precedence is: command-line options, VSWITCHCTL_* environment variables, the configuration
+    file, and the defaults. `given` maps setting names to the values of the command's options. None values are
+    ignored.
     """
     from pydantic import ValidationError
 
@@ -109,18 +112,18 @@ def settings(ctx: typer.Context, **given: str | None) -> Settings:
 
 
 def client(ctx: typer.Context, host: str | None = None) -> Client:
-    """A client of the daemon; nothing is sent yet. host: answers in place of the one of --host."""
+    """Return an API client without connecting to the daemon yet. `host` overrides the --host option."""
     from vswitchctl.cli.common.client import Client
 
-    asked = invocation(ctx)
-    return Client(daemon_at(ctx), host or asked.host, asked.missing)
+    options = invocation(ctx)
+    return Client(daemon_at(ctx), host or options.host, options.missing)
 
 
 def apply_client(ctx: typer.Context) -> Client:
-    """Return a client for a command that changes a topology and prints the result as text.
+    """Return a fast-starting client for a command that changes a topology.
 
-    Importing pydantic takes longer than a small change. If neither the settings nor the options need
-    pydantic, the client therefore does not validate the replies of the local daemon.
+    Importing pydantic takes longer than applying a small change. The client therefore skips validating the
+    local daemon's replies, unless a setting or an option needs pydantic.
     """
     from vswitchctl.cli.common.client import Client
 
@@ -132,33 +135,36 @@ FREE_TEXT_SETTINGS: Final = frozenset(
     {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
     | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
 )
-"""Settings of which no value is wrong: with these alone, nothing is checked before the daemon is asked."""
+"""The settings that accept any text. If only these settings are used, the client skips validation."""
 
 
 def _socket_without_validation(asked: Invocation) -> Path | None:
-    """The daemon's socket on this machine; None where the settings have to be checked, or it is elsewhere."""
+    """Return the path of the local daemon's socket without importing pydantic.
+
+    Return None if the settings need validation, if the daemon is remote, or if --json or --host is given.
+    """
     from vswitchctl import config_file
 
-    start, known = config_file.PREFIX.lower(), {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
+    prefix, unchecked_names = config_file.PREFIX.lower(), {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
     variables = [
-        (name.lower().removeprefix(start), text)
+        (name.lower().removeprefix(prefix), text)
         for name, text in os.environ.items()
-        if name.lower().startswith(start)
+        if name.lower().startswith(prefix)
     ]
     if asked.json or asked.host or (asked.url and asked.socket is None):
         return None
-    if not known.issuperset(name for name, _ in variables):
+    if not unchecked_names.issuperset(name for name, _ in variables):
         return None
-    given = {name: text for name, text in variables if text}
-    named = given.get("api_socket")
-    return asked.socket or Path(named or f"{given.get('run_dir') or '/run/vswitchctl'}/api.sock")
+    values = {name: text for name, text in variables if text}
+    socket_path = values.get("api_socket")
+    return asked.socket or Path(socket_path or f"{values.get('run_dir') or '/run/vswitchctl'}/api.sock")
 
 
 def daemon_at(ctx: typer.Context) -> Path | Remote:
-    """The daemon that is asked. Raises UserError."""
+    """Return the daemon's socket path or remote address. Raise UserError if a setting is invalid."""
     from vswitchctl.cli.common.remote import Remote
 
-    asked = invocation(ctx)
-    if asked.url is not None and asked.socket is None:
-        return Remote(asked.url, asked.token_file, asked.ca_file)
+    options = invocation(ctx)
+    if options.url is not None and options.socket is None:
+        return Remote(options.url, options.token_file, options.ca_file)
     return settings(ctx).api_socket

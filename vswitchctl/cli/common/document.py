@@ -1,4 +1,4 @@
-"""Load topology files for the daemon. A Python file is executed here, and never in the daemon."""
+"""Load topology files to send to the daemon. Only the client executes Python files, never the daemon."""
 
 from __future__ import annotations
 
@@ -19,11 +19,14 @@ if TYPE_CHECKING:
 
 
 SENT_MAX = 16 * 2**20
-"""This repeats `MAX_BYTES` of topology/loading/marked_data.py, because importing that module is slow."""
+"""The size in bytes of the largest YAML file that is sent to the daemon unparsed.
+
+The value repeats `MAX_BYTES` of topology/loading/marked_data.py, because importing that module is slow.
+"""
 
 
 def load_file(file: Path) -> Document:
-    """Everything about the file, its errors too. Raises UserError where it is a directory."""
+    """Load a topology file with its errors and warnings. Raise UserError if the path is a directory."""
     from vswitchctl.topology.load import load
 
     if file.is_dir():
@@ -34,28 +37,32 @@ def load_file(file: Path) -> Document:
 def plan_file(
     client: Client, file: Path, *, flows: bool = False, impact: bool = False
 ) -> tuple[TopologyDocument | YamlFile, PlanView]:
-    """What is to be applied, and its plan; warnings go to standard error.
+    """Return the document to apply and its plan. Print warnings on standard error.
 
-    The daemon reads a YAML file itself: it knows the former one, and reads only what was edited. Where no
-    daemon answers, or an older one, the file is read here, so that its errors are shown anyhow.
+    A YAML file is sent unparsed, because the daemon knows the previous version and parses only the edited
+    parts. If the daemon is unreachable or too old, the client parses the file, so that the user still sees
+    the file's errors.
     """
     if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= SENT_MAX:
         with suppress(OSError):
-            sent = YamlFile(os.fsencode(file).decode(errors="replace"), file.read_bytes())
+            yaml_file = YamlFile(os.fsencode(file).decode(errors="replace"), file.read_bytes())
             try:
-                plan = client.plan(sent, flows=flows, impact=impact)
+                plan = client.plan(yaml_file, flows=flows, impact=impact)
             except (Unreachable, UserError) as error:
                 if type(error) not in (Unreachable, UserError):
                     raise
             else:
                 print_findings(plan.findings)
-                return sent, plan
+                return yaml_file, plan
     document = read_document(file)
     return document, client.plan(document, flows=flows, impact=impact)
 
 
 def read_document(file: Path) -> TopologyDocument:
-    """The file's topology; warnings go to standard error. Raises InvalidTopology with every error."""
+    """Return the topology in a file, and print warnings on standard error.
+
+    If the file is invalid, raise InvalidTopology with all errors.
+    """
     from vswitchctl.model.views.topology import TopologyDocument
 
     document = load_file(file)

@@ -14,10 +14,10 @@ from vswitchctl.control_characters import escape_line
 
 
 class EscapingConsole(Console):
-    """Escapes text before Rich lays it out, so that columns stay aligned.
+    """A console that escapes control characters before the layout, so that columns stay aligned.
 
-    Rich adds colours and cursor movements after the layout, so they are not escaped. A newline in a text is
-    escaped too. Use `rich.console.Group` for several lines.
+    Rich adds its own colours and cursor movements after the layout, so they are not escaped. Newlines in a
+    text are escaped. To print several lines, use `rich.console.Group`.
     """
 
     def render_str(self, text: str, **options: Any) -> Text:
@@ -27,7 +27,7 @@ class EscapingConsole(Console):
         if isinstance(renderable, Text):
             _escape_in_place(renderable)
         elif isinstance(renderable, Table):
-            # A table measures its cells before it renders them.
+            # Escape the cells now, because a table measures its cells before it renders them.
             for column in renderable.columns:
                 for cell in column.cells:
                     if isinstance(cell, Text):

@@ -1,4 +1,4 @@
-"""Ctrl-C (SIGINT) for work that the daemon does: abort it there, and still report its outcome."""
+"""Handle Ctrl-C (SIGINT) during a migration: ask the daemon to abort, and still report the outcome."""
 
 from __future__ import annotations
 
@@ -11,38 +11,41 @@ from types import FrameType
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 
 AGAIN = 0.5
-"""Seconds until the abort is sent again: the work may not have begun yet."""
+"""The number of seconds between abort requests. The first request may arrive before the migration starts."""
 
 
 @contextmanager
 def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
-    """The first Ctrl-C calls `end`, in a thread; the second one is like any other.
+    """Handle the first Ctrl-C by calling `end` repeatedly in a background thread.
 
-    What fails after the first one raises Aborted.
+    After the first Ctrl-C, a UserError in the block is raised as Aborted. A second Ctrl-C interrupts the
+    command as usual.
     """
-    over = threading.Event()
+    finished = threading.Event()
 
     def tell() -> None:
-        while not over.is_set():
-            with suppress(VswitchctlError):  # it has ended, or the daemon is gone: the command reports so
+        while not finished.is_set():
+            # The abort request fails if the migration has ended or the daemon has stopped. The command itself
+            # reports both cases.
+            with suppress(VswitchctlError):
                 end()
-            over.wait(AGAIN)
+            finished.wait(AGAIN)
 
-    telling = threading.Thread(target=tell, name="interrupt", daemon=True)
+    abort_thread = threading.Thread(target=tell, name="interrupt", daemon=True)
 
     def interrupted(_number: int, _frame: FrameType | None) -> None:
-        signal.signal(signal.SIGINT, before)
-        telling.start()
+        signal.signal(signal.SIGINT, previous_handler)
+        abort_thread.start()
 
-    before = signal.signal(signal.SIGINT, interrupted)
+    previous_handler = signal.signal(signal.SIGINT, interrupted)
     try:
         yield
     except UserError as error:
-        if telling.ident is None:
+        if abort_thread.ident is None:
             raise
         raise Aborted(error.message, error.remedy) from error
     finally:
-        signal.signal(signal.SIGINT, before)
-        over.set()
-        if telling.ident is not None:
-            telling.join()
+        signal.signal(signal.SIGINT, previous_handler)
+        finished.set()
+        if abort_thread.ident is not None:
+            abort_thread.join()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.common import OnHost
 
 PIPE_WIDTH = 100_000
-"""Columns without a terminal: a pipe gets one line per row, however long."""
+"""The console width if the output is not a terminal. The value is so large that table rows never wrap."""
 
 STATUS_STYLES = {
     "in-sync": "green",
@@ -39,7 +39,10 @@ STATUS_STYLES = {
 
 
 def console(*, err: bool = False, pipe_width: int = PIPE_WIDTH) -> Console:
-    """Standard output or error. Colours on a terminal only, and not with NO_COLOR (no-color.org)."""
+    """Return a Rich console for standard output or standard error.
+
+    The console uses colours only on a terminal, and only if NO_COLOR is not set (no-color.org).
+    """
     from vswitchctl.cli.common.escaping_console import EscapingConsole
 
     stream = sys.stderr if err else sys.stdout
@@ -48,16 +51,19 @@ def console(*, err: bool = False, pipe_width: int = PIPE_WIDTH) -> Console:
 
 
 SHOWN_BY: Final = ("COLUMNS", "FORCE_COLOR", "TTY_COMPATIBLE", "JUPYTER_COLUMNS")
-"""Environment variables by which Rich colours or folds text in a pipe, too."""
+"""The environment variables that make Rich colour or wrap text even if the output is a pipe."""
 
 
 def is_plain(stream: TextIO) -> bool:
-    """Whether `console` writes lines as they are: then they need no Rich, which takes long to load."""
+    """Return whether output to the stream needs neither colours nor wrapping.
+
+    For such a stream, the caller can avoid the slow import of Rich.
+    """
     return not stream.isatty() and not any(name in os.environ for name in SHOWN_BY)
 
 
 def print_text(text: str) -> None:
-    """Print one line. If the line is JSON, escaping does not change its values."""
+    """Print one line with control characters escaped. A line of JSON keeps its meaning."""
     sys.stdout.write(f"{escape_line(text)}\n")
 
 
@@ -65,7 +71,7 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
     """Print each text on a line of its own, on standard output or standard error."""
     stream = sys.stderr if err else sys.stdout
     stream.writelines(f"{escape_line(line)}\n" for line in lines)
-    stream.flush()  # The other stream may write to the same file.
+    stream.flush()  # Keep the lines in order if stdout and stderr go to the same file.
 
 
 def print_document(text: str, *, markup: bool = False) -> None:
@@ -83,7 +89,7 @@ def write_binary(data: bytes) -> None:
 
 
 def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict[str, object]) -> None:
-    """One JSON document."""
+    """Print a value as one JSON document."""
     from pydantic_core import PydanticSerializationError, to_json, to_jsonable_python
 
     try:
@@ -103,7 +109,7 @@ def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bo
 
 
 def error_line(message: str) -> None:
-    """One line on standard error."""
+    """Print an error message as one line on standard error."""
     console(err=True).print(_labelled("error", "bold red", message), soft_wrap=True)
 
 
@@ -116,12 +122,16 @@ def note_line(message: str) -> None:
 
 
 def print_findings(findings: Iterable[object]) -> None:
-    """Every finding of a document on a line of its own, on standard error."""
+    """Print the errors and warnings of a topology file on standard error, one per line."""
     print_lines(map(str, findings), err=True)
 
 
 def report_error(error: VswitchctlError, *, json: bool) -> None:
-    """What went wrong and what to do: one line, or one for each finding; with --json a document too."""
+    """Print an error and its remedy on standard error.
+
+    For an invalid topology, each problem gets its own line. With --json, the function also prints the error
+    as JSON on standard output.
+    """
     from vswitchctl.errors import InvalidTopology
 
     if json:
@@ -161,7 +171,7 @@ def cell_of_lines(lines: Iterable[str]) -> RenderableType:
 def print_views(
     columns: Sequence[str], rows: Iterable[Sequence[RenderableType]], views: Sequence[OnHost]
 ) -> None:
-    """A table of a row for each view, which names their hosts where there are several."""
+    """Print a table with one row for each object. Add a HOST column if the objects are on several hosts."""
     if len({view.host for view in views}) > 1:
         columns = ("HOST", *columns)
         rows = ((view.host, *row) for view, row in zip(views, rows, strict=True))
@@ -169,7 +179,7 @@ def print_views(
 
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[RenderableType]]) -> None:
-    """A table as wide as it must be and never wider than the terminal: long cells fold, nothing is cut."""
+    """Print a table that fits the terminal. Long cells are wrapped and never truncated."""
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
@@ -178,8 +188,8 @@ def print_table(columns: Sequence[str], rows: Iterable[Sequence[RenderableType]]
     for row in rows:
         table.add_row(*row)
     terminal = console()
-    with terminal.capture() as drawn:
+    with terminal.capture() as capture:
         terminal.print(table)
-    # Rich fills the last column with blanks: nothing that a reader of a pipe, or of a copy, wants.
-    sys.stdout.writelines(f"{line.rstrip()}\n" for line in drawn.get().splitlines())
+    # Rich pads the last column with spaces. Strip the padding, which is unwanted in piped or copied text.
+    sys.stdout.writelines(f"{line.rstrip()}\n" for line in capture.get().splitlines())
     sys.stdout.flush()

@@ -1,4 +1,4 @@
-"""A daemon on another machine: its URL, the API token, and the CA of its certificate."""
+"""The connection settings for a remote daemon: its URL, the API token and the CA certificate."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ TOKEN_BYTES_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Remote:
-    """url: https://HOST:PORT. ca_file: None is what this machine trusts anyway."""
+    """The address and credentials of a remote daemon.
+
+    `url` has the form https://HOST:PORT. If `ca_file` is None, the system's CA certificates are used.
+    """
 
     url: str
     token_file: Path | None
@@ -26,7 +29,10 @@ class Remote:
         return self.url
 
     def checked_url(self) -> str:
-        """Raises UserError: a token goes nowhere in the clear, and is no part of an address."""
+        """Return the daemon's URL. Raise UserError unless the URL has the form https://HOST:PORT.
+
+        The check ensures that a token is never sent unencrypted and is never part of the URL.
+        """
         if not _is_https_origin(self.url):
             raise UserError(
                 f"--url '{_shown(self.url)}' is not a valid address of a daemon",
@@ -46,7 +52,10 @@ class Remote:
         return parts.hostname or "", HTTPS_PORT if parts.port is None else parts.port
 
     def token(self) -> str:
-        """Raises UserError where the file is not there, open to others, or holds none."""
+        """Read the API token from the token file.
+
+        Raise UserError if the file is missing, is accessible to other users, or contains no token.
+        """
         if self.token_file is None:
             raise UserError(
                 f"the daemon at {self.url} requires an API token",
@@ -65,7 +74,7 @@ class Remote:
         return text
 
     def tls(self) -> ssl.SSLContext:
-        """Raises UserError where ca_file holds no certificate."""
+        """Create the TLS context. Raise UserError if `ca_file` contains no certificate."""
         try:
             context = ssl.create_default_context(cafile=self.ca_file)
         except (OSError, ssl.SSLError) as error:
@@ -80,12 +89,12 @@ class Remote:
 def _is_https_origin(url: str) -> bool:
     try:
         parts = urlsplit(url)
-        _ = parts.port  # Reading the port checks it.
+        _ = parts.port  # This property raises ValueError if the port is invalid.
     except ValueError:
         return False
     return parts.scheme == "https" and bool(parts.hostname) and not parts.path.strip("/") and not parts.query
 
 
 def _shown(url: str) -> str:
-    """Without what may be a password."""
+    """Return the URL without the part before '@', which may contain a password."""
     return url.rpartition("@")[2]

@@ -1,4 +1,4 @@
-"""Turn an argument into the name of a topology. The argument is that name, or the topology's file."""
+"""Resolve a command-line argument that is either the name of a topology or the path of its file."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def name_in_file(file: Path) -> str:
 
 
 def _declared_name(text: str, is_json: bool) -> str | None:
-    """Return the value of the top-level key `name`, or None if the text does not have exactly one."""
+    """Return the value of the top-level key `name`, or None if the key is missing or repeated."""
     from vswitchctl.topology.formats.json_source import read_json
     from vswitchctl.topology.formats.yaml_source import read_yaml
 

@@ -30,13 +30,19 @@ if TYPE_CHECKING:
 API_PREFIX: Final = "/api/v1"
 
 REPLY_TIMEOUT: Final = scaled(60.0)
-"""The longest silence of the daemon, in seconds. A stream repeats its last line every 5 seconds."""
+"""The number of seconds to wait for data from the daemon.
+
+An idle stream does not time out, because the daemon repeats the last line every 5 seconds.
+"""
 
 RETRY_TIMEOUT: Final = 60.0
 """The number of seconds for which a request is repeated while the daemon's rate limit refuses it."""
 
 MIN_BYTES_PER_SECOND: Final = 50_000
-"""The lowest rate at which a busy host checks and stores a document. 10,000 endpoints take 3 MB."""
+"""The lowest rate at which a busy daemon checks and stores a topology, used to extend the request timeout.
+
+A topology with 10,000 endpoints has a size of 3 MB.
+"""
 
 EMPTY: Final[Mapping[str, Any]] = {}
 
@@ -51,9 +57,10 @@ class YamlFile(NamedTuple):
 
 
 class Transport:
-    """Generic requests to the daemon. Each request raises the daemon's error, or Unreachable.
+    """A sender of generic HTTP requests to the daemon.
 
-    A query parameter with the value None is not sent.
+    A failed request raises the daemon's error, or Unreachable. A query parameter with the value None is not
+    sent.
     """
 
     def __init__(
@@ -61,8 +68,8 @@ class Transport:
     ) -> None:
         """Prepare to send requests to a Unix socket or to a remote daemon.
 
-        If `host` is given, that host replies in place of the daemon. If a list lacks the data of a host, the
-        host and the reason are added to `missing`.
+        If `host` is given, the daemon forwards the requests to that host. If a reply lacks the data of an
+        unreachable host, the host and the reason are added to `missing`.
         """
         self._daemon = daemon
         self._missing = missing
@@ -105,7 +112,7 @@ class Transport:
             raise self._disconnect_error() from error
 
     def _check_response(self, response: Response) -> None:
-        """Record the hosts that are missing in the response, and raise the error that it reports."""
+        """Record the hosts that the daemon could not reach. If the response is an error, raise that error."""
         if self._missing is not None:
             from vswitchctl.cluster.api_errors import unreachable_hosts
 
@@ -122,7 +129,10 @@ class Transport:
         body: BaseModel | YamlFile | None = None,
         query: Mapping[str, Any] = EMPTY,
     ) -> bytes:
-        """Return the body of the reply. The parameter `expected` is sent as a precondition header."""
+        """Send a request, and return the body of the reply.
+
+        The query parameter `expected` is the expected generation, and is sent as a precondition header.
+        """
         parameters = {name: value for name, value in query.items() if value is not None}
         headers = _precondition_headers(parameters.pop("expected", None))
         content = b""
@@ -144,11 +154,11 @@ class Transport:
     def one(
         self, method: str, path: str, kind: type[V], body: BaseModel | YamlFile | None = None, /, **query: Any
     ) -> V:
-        """Return the reply as one view."""
+        """Send a request, and parse the reply as one object of the model `kind`."""
         return self._parse(self.send(method, path, body, query), kind)
 
     def list(self, path: str, kind: type[V], /, **query: Any) -> tuple[V, ...]:
-        """Return the reply as a list of views."""
+        """Send a GET request, and parse the reply as a list of objects of the model `kind`."""
         from pydantic import TypeAdapter, ValidationError
 
         content = self.send("GET", path, None, query)
@@ -160,7 +170,7 @@ class Transport:
     def stream(
         self, method: str, path: str, kind: type[V], body: BaseModel | None = None, /, **query: Any
     ) -> Iterator[V]:
-        """Yield one view for each line of the reply, as soon as the line arrives."""
+        """Send a request, and yield each line of the reply as a `kind` object as soon as the line arrives."""
         for line in self._stream_lines(method, path, body, query):
             yield self._parse(line, kind)
 
@@ -173,7 +183,10 @@ class Transport:
             yield from filter(None, response.iter_lines())
 
     def _parse(self, content: bytes | str, kind: type[V]) -> V:
-        """Parse a view. A stream may end with a problem document instead, whose error is then raised."""
+        """Parse JSON as a `kind` object.
+
+        A stream may end with an error report instead of an object. In that case, raise the reported error.
+        """
         from pydantic import ValidationError
 
         try:
@@ -246,7 +259,10 @@ def _build_target(path: str, query: Mapping[str, Any]) -> str:
 
 
 def _precondition_headers(generation: int | None) -> dict[str, str]:
-    """Return the headers that bind a write to a generation. The generation of a new topology is 0."""
+    """Return the headers that make a write fail unless the topology is at the given generation.
+
+    Generation 0 means that the topology must not exist yet.
+    """
     if generation is None:
         return {}
     return {"If-Match": f'"{generation}"'} if generation else {"If-None-Match": "*"}

@@ -18,7 +18,7 @@ OPERATION_FIELDS: Final = frozenset(
 
 
 class JsonObject(dict[str, Any]):
-    """A JSON object that is used in place of a view. It has the view's fields, but none of its methods."""
+    """A JSON object that replaces a pydantic model. It has the model's fields, but none of its methods."""
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -28,9 +28,9 @@ class JsonObject(dict[str, Any]):
 
 
 def read_object(content: bytes | str, required_fields: Set[str]) -> JsonObject | None:
-    """Return the JSON object in a reply, or None if the reply must be validated after all.
+    """Return the JSON object in a reply, or None if the caller must parse the reply with pydantic.
 
-    For example, a daemon of an older release omits fields, and only the view knows their defaults.
+    For example, an older daemon omits some fields, and only the pydantic model knows their defaults.
     """
     try:
         reply = json.loads(content, object_hook=JsonObject)
