@@ -1,1 +1,1 @@
-"""How the command line reads its arguments: other spellings, output formats, topology files, and help."""
+"""Argument parsing for all commands: alternative spellings, output formats, topology files and help."""

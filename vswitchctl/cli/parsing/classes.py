@@ -85,7 +85,8 @@ class Command(TyperCommand):
         except NotFound:
             if not may_mean_all:
                 raise
-        # No object has a name such as `list`, so treat the word as a verb and list all objects.
+        # No object is named after the argument (for example `list`), so treat the argument as a verb and list
+        # all objects.
         ctx.params[selector] = None
         return super().invoke(ctx)
 

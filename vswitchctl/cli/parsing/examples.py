@@ -68,4 +68,4 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "lab down site": "Delete the lab.",
     },
 }
-"""For each command, the arguments of its examples and what they do. The key "" is the program itself."""
+"""Maps each command to its example command lines and their descriptions. The key "" is the top-level help."""

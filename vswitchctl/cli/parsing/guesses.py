@@ -29,7 +29,7 @@ LISTING_COMMANDS: Final = {
     "meters": "bridge",
     "migrations": "migration",
 }
-"""The commands that print a list, each with its argument that selects one object."""
+"""Maps each command that prints a list to the name of the argument that selects one object."""
 
 GROUPS: Final = {
     "acl": ("acl", "list"),
@@ -43,7 +43,7 @@ GROUPS: Final = {
     "pki": ("pki", "show"),
     "import": None,
 }
-"""The commands that have subcommands, each with the command that lists its objects."""
+"""Maps each command group to the subcommand that lists the group's objects."""
 
 _EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
@@ -101,7 +101,7 @@ ADVICE: Final = {
         "show hosts'"
     ),
 }
-"""Maps each guessed command that does not exist to the advice that the user gets."""
+"""The advice to print if the user types a command that vswitchctl does not have, such as `delete`."""
 
 SUBCOMMAND_ADVICE: Final = {
     **{
@@ -127,13 +127,14 @@ SUBCOMMAND_ADVICE: Final = {
     **{("vm", verb): ADVICE["move"] for verb in ("move", "migrate")},
     **{("host", verb): ADVICE["drain"] for verb in ("drain", "evacuate")},
 }
-"""Maps each guessed subcommand that does not exist to the advice that the user gets."""
+"""The advice to print if the user types a subcommand that does not exist, such as `vm start`."""
 
 
 def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
     """Return the command line that the user meant. `arguments` begins with the name of the command.
 
-    Raise UserError for a known guess that must not run. Return any other command line unchanged.
+    Raise UserError with advice for a familiar command that vswitchctl lacks, such as `delete`. Return the
+    arguments unchanged if they need no translation.
     """
     first, *rest = arguments
     if first in GROUPS:
@@ -154,7 +155,7 @@ def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
 
 
 def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collection[str]) -> list[str]:
-    """Translate a command line that begins with a noun of `show`, such as `network list`."""
+    """Translate a command line that begins with an object type, such as `network list`, to `show`."""
     verb = rest[0] if rest else ""
     if verb == "help":
         return ["help", "show"]

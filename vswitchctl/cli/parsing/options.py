@@ -14,7 +14,7 @@ FORMAT_OPTIONS: Final = ("-o", "--output", "--format")
 JSON_FLAGS: Final = ("--json", "-json")
 FILE_OPTIONS: Final = ("-f", "--file", "--filename")
 TAKES_FILE_OPTION: Final = ("validate", "plan", "apply", "convert", "graph", "verify", "up")
-"""The commands that accept `-f FILE` for their argument. After `destroy`, `-f` could also mean "force"."""
+"""The commands that accept `-f FILE`. `destroy` is excluded, because there `-f` could also mean "force"."""
 
 OPTION_ADVICE: Final = {
     ("apply", "--dry-run"): "to see what would change, use: vswitchctl plan FILE",
@@ -37,7 +37,7 @@ class Word(NamedTuple):
 
 
 def declared_options(command: Any) -> dict[str, Any]:
-    """Return the options of a command by each of their spellings."""
+    """Map every spelling of a command's options, such as `-y` and `--yes`, to the option."""
     return {
         spelling: param
         for param in command.params
@@ -83,7 +83,7 @@ def asks_for_json(word: Word, options: dict[str, Any]) -> bool:
         return False
     is_json = (word.value or "").lower() == "json"
     if word.option in options:
-        # The option `flows --format` has a list of choices, and `json` is not in that list.
+        # If a command has its own --format option without a `json` choice, treat `--format json` as `--json`.
         choices = getattr(options[word.option].type, "choices", None)
         return is_json and choices is not None and "json" not in choices
     if not is_json:
@@ -95,10 +95,11 @@ def asks_for_json(word: Word, options: dict[str, Any]) -> bool:
 
 
 def command_arguments(command: Any, arguments: Sequence[str]) -> list[str]:
-    """Return the arguments of a command in the spellings that the command declares."""
+    """Rewrite alternative spellings, such as `-o json`, to the options that the command declares."""
     options = declared_options(command)
     if "--json" not in options and command.name not in TAKES_FILE_OPTION:
-        return list(arguments)  # This includes `lab exec`, whose arguments belong to another program.
+        # Leave the arguments unchanged. For example, `lab exec` passes its arguments to another program.
+        return list(arguments)
     has_argument = any(param.param_type_name == "argument" for param in command.params)
     takes_file = has_argument and command.name in TAKES_FILE_OPTION
     result: list[str] = []
@@ -118,7 +119,7 @@ def command_arguments(command: Any, arguments: Sequence[str]) -> list[str]:
 def take_leading_json(group: Any, arguments: Sequence[str]) -> tuple[list[str], bool]:
     """Remove `--json`, in any spelling, from before a subcommand. Return whether the option was present."""
     options = declared_options(group)
-    kept: list[str] = []
+    other_options: list[str] = []
     position, wants_json = 0, False
     for word in split_words(arguments, options):
         if word.option is None:
@@ -127,5 +128,5 @@ def take_leading_json(group: Any, arguments: Sequence[str]) -> tuple[list[str], 
         if asks_for_json(word, options):
             wants_json = True
         else:
-            kept += word.typed
-    return [*kept, *arguments[position:]], wants_json
+            other_options += word.typed
+    return [*other_options, *arguments[position:]], wants_json
