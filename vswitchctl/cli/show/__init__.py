@@ -1,6 +1,7 @@
-"""show: list the objects of a noun, or show one object in detail.
+"""The `show` command, which lists the objects of one type or shows one object in detail.
 
-`nouns.py` has the spellings of the nouns, and `catalog.py` says how each noun is read and printed.
+An object type, such as `networks` or `vms`, is called a noun. `nouns.py` lists the spellings of the nouns,
+and `catalog.py` defines how the objects of each noun are read and printed.
 """
 
 from __future__ import annotations

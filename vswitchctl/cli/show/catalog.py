@@ -1,4 +1,4 @@
-"""The table of nouns: where `show` reads each of them, their columns, and what belongs to an object."""
+"""The object types of the `show` command, each with its API route, table columns and related objects."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def _read_nics(site: Site) -> Sequence[Any]:
 
 
 def _node_of(entity: str) -> str:
-    """Return 'web1' for 'interfaces/web1:eth0' and for 'nodes/web1'."""
+    """Return the node name in an entity path, such as 'web1' for 'interfaces/web1:eth0' or 'nodes/web1'."""
     return entity.partition("/")[2].partition(":")[0]
 
 
@@ -91,7 +91,9 @@ def _is_member_of_group(group: Any, interface: Any) -> bool:
 
 
 def _is_nat_of_vm(vm: Any, entry: Any) -> bool:
-    return (entry.topology, f"interfaces/{entry.interface}") in {(n.topology, n.entity) for n in vm.nics}
+    return (entry.topology, f"interfaces/{entry.interface}") in {
+        (nic.topology, nic.entity) for nic in vm.nics
+    }
 
 
 _ADDRESS_COLUMNS: Final = (
@@ -378,9 +380,12 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "tokens": Noun("token", _list("/tokens"), names=lambda token: (token.name, token.id)),
 }
-"""The nouns by their plural names. `nics`, `rules` and `subnets` are parts of the output of other nouns."""
+"""Maps the plural name of each object type to its definition.
+
+The entries `nics`, `rules` and `subnets` are used only within the output for other object types.
+"""
 
 ENTITIES: Final = Noun(
     "entity", lambda _: (), ("entity", "status", "health", "addresses", "source"), optional=("addresses",)
 )
-"""The rows of `show topology NAME`."""
+"""The definition of the table in which `show topology NAME` lists the topology's objects."""

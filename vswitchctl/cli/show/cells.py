@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.objects import NatView
 
 MAX_EXACT_COUNT: Final = 2**32
-"""A table shows a larger number of addresses as a power of two."""
+"""The largest address count that a table shows exactly. Larger counts are shown as a power of two."""
 
 
 def cell(value: object) -> str | Text:
-    """Format any value. A status or a health gets its colour."""
+    """Format a value for a table cell. Status and health values are coloured."""
     return status_text(value) if isinstance(value, StrEnum) else plain_text(value)
 
 
@@ -52,14 +52,14 @@ def settings_text(settings: BaseModel) -> str:
 
 
 def generation_text(view: TopologyView) -> object:
-    """Return the stored generation, preceded by this host's generation if the hosts are not in sync."""
+    """Format a topology's generation. If this host lags behind, return a text such as '3 of 4'."""
     if view.applied == view.generation or view.status == "in-sync":
         return view.generation
     return f"{view.applied} of {view.generation}"
 
 
 def count_text(count: int) -> str:
-    """Return a number of addresses. An IPv6 subnet has too many addresses for an exact number."""
+    """Format an address count. A huge count, as in an IPv6 subnet, is rounded to a power of two."""
     return str(count) if count <= MAX_EXACT_COUNT else f"~2^{log2(count):.0f}"
 
 
@@ -68,6 +68,6 @@ def nat_target_text(view: NatView) -> str:
 
 
 def vm_status(view: Any) -> object:
-    """Return the first status of a VM's NICs that is not 'in-sync', if there is one."""
+    """Return the combined status of a VM's NICs. The first status other than 'in-sync' takes precedence."""
     statuses = [nic.status for nic in view.nics if nic.status is not None]
     return min(statuses, key=lambda status: status == "in-sync", default="not declared")

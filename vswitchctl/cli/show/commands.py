@@ -1,4 +1,4 @@
-"""Show the nouns that have a command of their own, by calling that command."""
+"""Delegate `show flows`, `show events` and similar commands to the dedicated command for those objects."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from vswitchctl.errors import UserError
 
 
 class Command(NamedTuple):
-    """A function in a module of `vswitchctl.cli`, and its parameter that receives the NAME of `show`."""
+    """The command function that `show` delegates to.
+
+    `name_parameter` receives the NAME argument of `show`.
+    """
 
     module: str
     function: str
@@ -32,8 +35,9 @@ COMMANDS: Final = {
 
 
 def run_command(ctx: typer.Context, plural: str, name: str | None, topology: str | None, json: bool) -> None:
-    """Run the command of a noun. The option `--host` reaches the command through the context."""
-    if plural == "events" and name is not None and "/" not in name:  # The list would always be empty.
+    """Run the dedicated command for an object type. The `--host` option is passed on through `ctx`."""
+    # Events are filtered by a path such as nodes/web1, so a plain name would never match.
+    if plural == "events" and name is not None and "/" not in name:
         raise UserError(
             f"'{name}' is not an entity path such as nodes/web1",
             (

@@ -1,4 +1,4 @@
-"""Complete the noun and the name of `show` in a shell."""
+"""Shell completion for the arguments of `show`: the object type and the object name."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ _COMPLETERS: Final[dict[str, complete.Completer]] = {
 
 
 def complete_noun(incomplete: str) -> list[str]:
-    """Offer the plural names. Other spellings are offered only if no plural name matches."""
+    """Complete an object type. Offer other spellings only if no plural name matches."""
     plurals = [noun for noun in SPELLINGS if noun.startswith(incomplete)]
     return plurals or [spelling for spelling in NOUNS if spelling.startswith(incomplete)]
 
 
 def complete_name(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Offer the names of the objects of the noun that is already typed."""
+    """Complete the name of an object whose type the user has already entered."""
     completer = _COMPLETERS.get(NOUNS.get(str(ctx.params.get("noun")), ""))
     return completer(ctx, incomplete) if completer else []

@@ -1,4 +1,4 @@
-"""Print objects in detail: their fields, their health, their line in the file, and what belongs to them."""
+"""Print the details of an object: its fields, health, line in the topology file and related objects."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ TITLES: Final = {
     "nics": "NICs", "ofport": "OpenFlow port", "ovs_version": "Open vSwitch", "portgroup": "Port group",
     "portgroups": "Port groups", "qos": "QoS", "uri": "URI", "uuid": "UUID",
 }  # fmt: skip
-"""The titles of fields and sections that are not just their capitalized names."""
+"""The display titles of fields and sections. Any name that is not listed here is simply capitalized."""
 
 OMITTED_FIELDS: Final = frozenset({"entity", "time", "floating", "forwards"})
-"""The text omits these fields, because they are internal or a section shows them."""
+"""The fields that the text output omits, because they are internal or appear in a separate section."""
 
 ENTITY_SECTIONS: Final = {"bridges": "nodes", "links": "links", "tenants": "tenants", "hosts": "hosts"}
-"""The nouns whose views have no `source`, with the section of the file that declares their objects."""
+"""Maps each object type without a `source` field to the section of the topology file that declares it."""
 
 MAX_CHOICES: Final = 8
 
 
 class Match(NamedTuple):
-    """An object, and the plural name of its noun."""
+    """An object that matches the requested name, and the plural name of the object's type."""
 
     plural: str
     view: Any
@@ -62,7 +62,7 @@ def print_matches(site: Site, name: str, matches: Sequence[Match], json: bool) -
 
 
 def print_topology(site: Site, name: str, json: bool) -> None:
-    """Print a topology and each of its entities."""
+    """Print a summary of a topology, followed by a table of the topology's objects."""
     detail, noun = site.client.topology(name), CATALOG["topologies"]
     if json:
         entities = [json_of(site, ENTITIES, entity, name) for entity in detail.entities]
@@ -86,7 +86,7 @@ def _command_for(match: Match) -> str:
 
 
 def _related(site: Site, match: Match) -> Iterator[tuple[str, list[Any]]]:
-    """Yield each related noun, together with the objects that belong to the match."""
+    """Yield the objects that belong to the matched object, such as a router's routes, grouped by type."""
     topology = getattr(match.view, "topology", None)
     for plural, belongs in CATALOG[match.plural].related.items():
         candidates = (view for view in CATALOG[plural].read(site) if topology in (None, view.topology))
@@ -146,14 +146,15 @@ def _print_details(site: Site, match: Match) -> None:
 
 
 def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str, object]:
-    """Return the fields for the text, beginning with the name and ending with the state."""
+    """Return the fields of an object for the text output, with the name first and the source line last."""
     noun, view = CATALOG[match.plural], match.view
     fields: dict[str, object] = {"name": next(iter(noun.names(view))), **dict(view)}
     if match.plural == "vms":
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
     omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
-    if match.plural == "ports":  # The entity of a port is the link or network that the port serves.
+    # For a port, show the `entity` field, which names the link or network that the port serves.
+    if match.plural == "ports":
         omitted.remove("entity")
     if not fields.get("domain"):
         omitted.add("joined")

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
 
 LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
-"""Without a name, these nouns list the objects of another entry of the catalog."""
+"""The object types whose list shows another type of object. For example, `show acls` lists ACL rules."""
 
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
-"""The words that follow 'no' if a list is empty and the plural name would be unclear."""
+"""The wording of the message for an empty list, such as 'no VMs', if the plural name would be unclear."""
 
 SEARCHED: Final = (
     ("topologies", "hosts", "tenants", "networks", "routers", "acls", "groups", "qos", "nodes"),
@@ -33,11 +33,11 @@ SEARCHED: Final = (
     ("interfaces", "portgroups"),
     ("ports", "links"),
 )
-"""The nouns in which a name without a noun is searched. The first group with a match ends the search."""
+"""The object types that `show NAME` searches, in groups. The search stops at the first group with a match."""
 
 
 def show_objects(ctx: typer.Context, site: Site, word: str, name: str | None, json: bool) -> None:
-    """Run `show WORD [NAME]`. The word is a noun, or else the name of an object, an address or a file."""
+    """Run `show WORD [NAME]`. The word is an object type, an object name, an IP address or a file."""
     plural = NOUNS.get(word)
     if plural is None:
         _show_without_noun(ctx, site, word, name, json)
@@ -76,7 +76,8 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
             _print_list(site, plural, selected, json, f"{EMPTY_LISTS.get(plural, plural)} for '{name}'")
             return
     matches = [Match(plural, view) for view in selected]
-    if plural == "vms" and not matches:  # The VM's host may be down, but its node is still known.
+    # If the VM's host is down, the VM can still be found as a node of the topology.
+    if plural == "vms" and not matches:
         matches = [match for match in _search(site, "nodes", name) if match.view.kind == "vm"]
     if matches:
         print_matches(site, name, matches, json)
@@ -94,7 +95,7 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
 
 
 def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
-    """Return the rows whose address or range contains the IP address, however that is spelled."""
+    """Return the rows whose address or range contains the IP address in `text`."""
     if not _is_address(text):
         return []
     from vswitchctl.topology.addresses.ranges import Span
@@ -104,7 +105,7 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
 
 
 def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
-    """Return whether a network or a router has the name. Such an object may have no row in the table."""
+    """Return whether `name` is an existing network or router, for which an empty table is not an error."""
     owner = {"addresses": "networks", "leases": "networks", "nat": "routers", "routes": "routers"}.get(plural)
     return owner is not None and bool(_search(site, owner, name))
 
@@ -129,20 +130,20 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
         raise suggestions.unknown_noun(word, name)
     else:
         names = [
-            known
+            object_name
             for plural in (*SEARCHED[0], *SEARCHED[1])
             for view in _readable(site, plural)
-            for known in CATALOG[plural].all_names(view)
+            for object_name in CATALOG[plural].all_names(view)
         ]
         raise suggestions.unknown_word(word, names)
 
 
 def _search_all(site: Site, name: str) -> list[Match]:
-    """Return the objects of any noun that have the name."""
+    """Search all object types for objects with the given name."""
     for group in SEARCHED:
         if matches := [match for plural in group for match in _search(site, plural, name)]:
             break
-    # libvirt knows more about a VM than its node does.
+    # Replace each matching VM node with libvirt's record of that VM, which has more details.
     if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
         vms = _search(site, "vms", name)
         nics = {(nic.topology, nic.entity.partition(":")[0]) for vm in vms for nic in vm.view.nics}
@@ -160,7 +161,10 @@ def _search(site: Site, plural: str, name: str) -> list[Match]:
 
 
 def _readable(site: Site, plural: str) -> Sequence[Any]:
-    """Return the objects of a noun. A tenant may not list hosts, and a host may have no libvirt."""
+    """Return the objects of one type, or nothing if the hosts or VMs cannot be listed.
+
+    A tenant is not allowed to list hosts, and a host without libvirt cannot list VMs.
+    """
     try:
         return CATALOG[plural].read(site)
     except (UserError, Unreachable) as error:

@@ -14,11 +14,14 @@ from vswitchctl.model.views.inventory import BridgeView, HostView, LinkView, Por
 _Key = tuple[str, ...]
 
 _PARTS_OF_A_HOST: Final = frozenset({"switch", "libvirt", "uplink", "bond", "dhcp"})
-"""The faults of other kinds, such as a dead next hop, are not faults of the host that observes them."""
+"""The kinds of components whose faults count against the health of their host.
+
+Other faults, such as an unreachable next hop, are not faults of the host that observes them.
+"""
 
 
 class HealthIndex:
-    """The health of a site's parts, indexed by the objects to which the parts belong."""
+    """The health reports of network components, indexed by the objects to which the components belong."""
 
     def __init__(self, parts: Iterable[HealthView]) -> None:
         self._parts: dict[_Key, list[HealthView]] = defaultdict(list)
@@ -27,9 +30,10 @@ class HealthIndex:
                 self._parts[key].append(part)
 
     def health_of(self, view: Any, topology: str = "") -> HealthView | None:
-        """Return the worst of the object's parts, or None if the object has no part with a health.
+        """Return the worst health among an object's components, or None if no component has a report.
 
-        An EntityStatus does not name its topology, so the caller passes it in `topology`.
+        If `view` is an EntityStatus, the caller must pass `topology`, because that model has no topology
+        field.
         """
         worst = worst_health(
             part for key in _keys_of_view(view, topology) for part in self._parts.get(key, ())
@@ -37,14 +41,15 @@ class HealthIndex:
         if isinstance(view, HostView) and not view.reachable:
             return HealthView(kind="host", name=view.name, health=Health.DOWN)
         if worst is not None and not worst.is_fault and getattr(view, "status", None) is Status.STALE:
-            return HealthView(kind="host", name="", health=Health.UNKNOWN)  # Some host did not report.
+            # The health is unknown, because at least one host has not reported.
+            return HealthView(kind="host", name="", health=Health.UNKNOWN)
         if worst is not None and worst.health is Health.DOWN and _works_without(view, worst):
             return worst.model_copy(update={"health": Health.DEGRADED})
         return worst
 
 
 def _works_without(view: Any, part: HealthView) -> bool:
-    """Check whether the object has many parts, and still carries some traffic if this part is down."""
+    """Return whether the object can still carry some traffic while the component `part` is down."""
     entity = getattr(view, "entity", "")
     has_many_parts = isinstance(view, HostView | TopologyView) or entity.startswith(("networks/", "routers/"))
     return has_many_parts and part.kind != "switch"
@@ -84,10 +89,12 @@ def _keys_of_view(view: Any, topology: str) -> Iterator[_Key]:
         yield "entity", view.topology, f"links/{view.name}"
         yield from (("endpoint", view.host, view.topology, end) for end in (view.a, view.b))
         yield from (("port", view.host, device) for device in re.findall(r"[\w.-]+", view.devices))
-    elif hasattr(view, "nics"):  # A VmView, whose module is slow to import.
+    # Detect a VmView by its attribute, because the module of that class is slow to import.
+    elif hasattr(view, "nics"):
         yield from (("entity", nic.topology, nic.entity) for nic in view.nics if nic.entity)
     elif hasattr(view, "entity"):
         topology = topology or view.topology
         yield "entity", topology, view.entity
-        if view.entity.startswith("networks/"):  # Any network of the topology may use its tunnels.
+        # Tunnel faults affect every network, because any network of the topology may use the tunnels.
+        if view.entity.startswith("networks/"):
             yield "tunnels", topology

@@ -1,7 +1,7 @@
-"""Combine the addresses of networks with the health of the VMs, to tell which leases the VMs have taken.
+"""Determine which DHCP leases are in use, by combining the assigned addresses with the health of the VMs.
 
-Each host probes its VMs at their addresses. A VM that replies at the address which DHCP offers to it has
-taken its lease.
+Each host probes the addresses of its VMs. A lease counts as taken if the VM replies at the address that DHCP
+offers to the VM.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def lease_state(address: str, part: HealthView | None) -> LeaseState:
         return "inactive"
     if part.health is Health.OK:
         return "taken"
-    # The fault may affect only large packets or only the other IP version.
+    # The lease is still taken if the fault affects only large packets or only the other IP version.
     for blockage in part.blocks:
         if blockage.ip_version:
             return "not taken" if blockage.ip_version == (6 if ":" in address else 4) else "taken"

@@ -1,4 +1,4 @@
-"""The description of a noun: how `show` reads, names and prints its objects."""
+"""The `Noun` class, which defines how `show` reads, names and prints one type of object."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 Reader = Callable[["Site"], Sequence[Any]]
 Relation = Callable[[Any, Any], bool]
-"""A function that receives an object and a candidate, and checks whether the candidate belongs to it."""
+"""A function that returns whether its second argument belongs to its first, such as a port to a bridge."""
 
 
 def own_name(view: Any) -> Iterable[str]:
@@ -20,15 +20,15 @@ def own_name(view: Any) -> Iterable[str]:
 
 @dataclass(frozen=True)
 class Noun:
-    """One kind of object.
+    """The definition of one type of object that `show` can print, such as networks.
 
-    `label` names one object in a message. Each item of `columns` is a field of the view, a key of `cells`,
-    or `health`. The columns in `optional` are left out if all their cells are empty. `names` returns the
-    names that select an object, beginning with its usual name. `related` maps other nouns to the test that
-    selects the objects which the detailed view lists. `print_list` replaces the standard table.
+    `label` is the singular name for messages. Each item of `columns` is a field of the object, a key of
+    `cells`, or `health`. A column in `optional` is omitted if all its cells are empty. `names` returns the
+    names that select an object, with the primary name first. `related` maps other object types to a function
+    that selects the objects to list in the details. `print_list` replaces the standard table.
 
-    If `is_table` is set, a name selects rows of the table instead of one object. `no_match` replaces the
-    standard error for a name that selects nothing, and has `{}` in place of the name.
+    If `is_table` is true, a name filters the rows of the table instead of selecting one object. `no_match` is
+    a custom error message for a name that matches nothing, with `{}` as the placeholder for the name.
     """
 
     label: str
@@ -44,7 +44,7 @@ class Noun:
 
     @property
     def has_health(self) -> bool:
-        """Check whether the health of an object must be looked up. A HealthView has its own."""
+        """Return whether the table has a health column that needs a separate request to the daemon."""
         return "health" in self.columns and not self.is_table
 
     def all_names(self, view: Any) -> list[str]:
@@ -53,7 +53,7 @@ class Noun:
         return [*names, *(f"{topology}/{name}" for topology in topologies_of(view) for name in names)]
 
     def select(self, views: Iterable[Any], name: str) -> list[Any]:
-        """Return the objects with this name. An object's usual name overrides the other names of others."""
+        """Return the objects with the given name. A match of the primary name overrides alias matches."""
         matches = [view for view in views if name in self.all_names(view)]
         exact = [view for view in matches if name == next(iter(self.names(view)))]
         return matches if self.is_table else exact or matches

@@ -1,4 +1,7 @@
-"""The nouns of `show` and their spellings. Other commands import this module, so it imports nothing slow."""
+"""The object types (nouns) that `show` accepts, and their spellings.
+
+Other commands import this module, so this module must avoid slow imports.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +38,9 @@ SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
     "tokens": ("token",),
     "labs": ("lab",),
 }
-"""The plural name of each noun, with its other accepted spellings."""
+"""Maps the plural name of each object type to its other accepted spellings."""
 
 NOUNS: Final[Mapping[str, str]] = {
     spelling: plural for plural, others in SPELLINGS.items() for spelling in (plural, *others)
 }
-"""Every accepted spelling, with the plural name of its noun."""
+"""Maps every accepted spelling of an object type to its plural name."""

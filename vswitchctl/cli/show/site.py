@@ -36,9 +36,9 @@ LIST_VIEWS = {
     "/topologies": "vswitchctl.model.views.inventory:TopologyView",
     "/vms": "vswitchctl.model.views.vms:VmView",
 }
-"""The view class of each list. A test compares this table with the routes of the API.
+"""Maps each API route to the model of its list items. A test compares this table with the API.
 
-A class is imported only when its list is read, because each module of views slows the start of `show`.
+A model is imported only when its list is requested, because each import slows the start of `show`.
 """
 
 WITHOUT_TOPOLOGY_FILTER = frozenset({"/topologies", "/hosts", "/tokens"})
@@ -48,7 +48,7 @@ class Site:
     """The objects of all topologies, or of the topology that `--topology` selects."""
 
     def __init__(self, client: Client, topology: str | None, missing_hosts: dict[str, str]) -> None:
-        """Prepare to read. The client adds each host that does not reply to `missing_hosts`."""
+        """Create an empty cache of lists. The client adds each unreachable host to `missing_hosts`."""
         self.client = client
         self.missing_hosts = missing_hosts
         self._topology_argument = topology
@@ -56,7 +56,7 @@ class Site:
 
     @cached_property
     def topology(self) -> str | None:
-        """The name of the selected topology, or None if all topologies are shown."""
+        """Return the name of the selected topology, or None if all topologies are shown."""
         text = self._topology_argument
         return None if text is None else topology_name(self.client, text)
 
@@ -65,7 +65,7 @@ class Site:
         return HealthIndex(self.client.health_if_known())
 
     def read(self, path: str, **query: str) -> tuple[Any, ...]:
-        """Return one of the lists in `LIST_VIEWS`."""
+        """Request a list from the daemon, and cache the result. `path` must be a key of `LIST_VIEWS`."""
         key = path, *query.items()
         if key not in self._lists:
             view_class = resolve_name(LIST_VIEWS[path])

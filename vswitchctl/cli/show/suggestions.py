@@ -1,4 +1,4 @@
-"""Build the errors of `show` for unknown nouns and names.
+"""Build the errors of `show` for unknown object types and names.
 
 The functions import `vswitchctl.topology` only when they run, because that package is slow to import.
 """
@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 ALL_NOUNS: Final = f"choose one of these kinds of objects: {', '.join(SPELLINGS)}"
 
 MIN_SIMILARITY: Final = 0.7
-"""There are many short nouns, so a lower similarity would suggest a noun for almost any word."""
+"""The minimum similarity for a "did you mean" suggestion.
+
+Many object types have short names, so a lower value would produce a suggestion for almost any word.
+"""
 
 
 def similar_noun(word: str) -> str | None:
@@ -28,7 +31,7 @@ def similar_noun(word: str) -> str | None:
 
 
 def unknown_noun(word: str, name: str | None) -> UserError:
-    """Return the error for a word that must be a noun."""
+    """Return the error for an unknown object type."""
     if name in NOUNS:
         remedy = f"give the kind of object first: vswitchctl show {name} {word}"
     else:
@@ -38,7 +41,7 @@ def unknown_noun(word: str, name: str | None) -> UserError:
 
 
 def unknown_word(word: str, names: Sequence[str]) -> NotFound:
-    """Return the error for a word that could be a noun or one of the names."""
+    """Return the error for a word that is neither an object type nor the name of an object."""
     from vswitchctl.topology.nearest import nearest
 
     similar = nearest(word, [*NOUNS, *names], cutoff=MIN_SIMILARITY) or nearest(word, names)
@@ -47,18 +50,18 @@ def unknown_word(word: str, names: Sequence[str]) -> NotFound:
 
 
 def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
-    """Suggest a similar name of the objects, or else list their usual names."""
+    """Return the advice for an unknown name: a similar object name, or a list of the existing names."""
     from vswitchctl.topology.nearest import list_some, nearest
 
     usual_names = list(dict.fromkeys(next(iter(noun.names(view))) for view in views))
-    all_names = dict.fromkeys([*usual_names, *(known for view in views for known in noun.all_names(view))])
+    all_names = dict.fromkeys([*usual_names, *(alias for view in views for alias in noun.all_names(view))])
     if similar := nearest(name, all_names):
         return f"did you mean '{similar}'?"
     return f"choose from {list_some(usual_names)}" if usual_names else "no objects of this kind exist yet"
 
 
 def missing_hosts_text(site: Site) -> str:
-    """Return the words that qualify 'no such object' if some hosts did not reply."""
+    """Return a suffix for a 'not found' error that names the hosts that did not reply, if any."""
     from vswitchctl.topology.nearest import list_some
 
     hosts = sorted(site.missing_hosts.keys() - {"*"})

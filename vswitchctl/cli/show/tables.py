@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.health import HealthView
 
 MAX_NAMED: Final = 3
-"""If more objects than this have the same reason, the reason is printed only once."""
+"""If more than this many objects are out of sync for the same reason, one line summarizes them all."""
 
 
 def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthView | None:
@@ -26,7 +26,7 @@ def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthVi
 
 
 def json_of(site: Site, noun: Noun, view: Any, topology: str = "") -> dict[str, object]:
-    """Return the fields of an object, together with its health if its noun has one."""
+    """Return the fields of an object as JSON data. Include the health if the object's type reports health."""
     fields: dict[str, object] = view.model_dump(mode="json")
     if not noun.has_health:
         return fields
@@ -91,7 +91,7 @@ def _print_health_reasons(health: Sequence[HealthView | None]) -> None:
 
 
 def _notes(view: Any) -> Iterator[str]:
-    """Yield what the columns cannot say about an object."""
+    """Yield notes about an object to print below the table, such as a pending rollback."""
     if getattr(view, "confirm_by", None) is not None:
         yield (
             f"topology {view.name} will be rolled back at {view.confirm_by.astimezone():%H:%M:%S} "
