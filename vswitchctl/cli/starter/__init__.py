@@ -1,1 +1,1 @@
-"""This package contains the options, the proposals and the templates of the command `init`."""
+"""The implementation of `init`, which proposes values for a new topology file and renders a template."""

@@ -1,4 +1,4 @@
-"""Choose the addresses of the outside network, and subnets that the host does not use. Pure."""
+"""Choose addresses for a new topology: the router's outside address, and unused subnets for the VMs."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.state.host_network import HostNetwork
 
 PRIVATE_RANGES: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
-"""RFC 1918."""
+"""The private IPv4 address ranges of RFC 1918."""
 
 EXAMPLE_SUBNETS: Final = tuple(map(IPv4Network, ("198.51.100.0/24", "203.0.113.0/24", "192.0.2.0/24")))
 """RFC 5737 reserves these subnets for documentation."""
 
 MIN_ROUTE_PREFIX: Final = 8
-"""A route with a shorter prefix, such as a VPN's 0.0.0.0/1, counts as a default route.
+"""The shortest prefix length at which a route marks its destination subnet as used.
 
-Such a route reserves no addresses.
+A route with a shorter prefix, such as a VPN's 0.0.0.0/1, is treated as a default route.
 """
 
 TOP_ADDRESSES: Final = 5
-"""The number of addresses at the top of a subnet that are not proposed, because routers often have them."""
+"""The number of addresses that `init` skips at the end of a subnet, because routers often use them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outside:
-    """The router's address in the outside network and its next hop, with what the user must check."""
+    """The router's outside address and next hop, with notes about the values that the user must check."""
 
     address: IPv4Interface
     next_hop: IPv4Address
@@ -40,9 +40,10 @@ class Outside:
 
 
 def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outside | None:
-    """Return the outside addresses, or None if no address can be proposed. Raises UserError.
+    """Return the router's outside address and next hop, or None if no address can be proposed.
 
-    `lan_device` is the device whose subnet is used if the options name no subnet.
+    If the options name no subnet, the subnet of `lan_device` is used. Raise UserError if the options are
+    inconsistent.
     """
     subnet = _requested_subnet(request, host) or _subnet_of(lan_device, host)
     if subnet is None:
@@ -82,7 +83,7 @@ def example_outside(host: HostNetwork) -> Outside:
 
 
 def example_subnet(host: HostNetwork, taken: Sequence[IPv4Network] = ()) -> IPv4Network:
-    """Return a documentation subnet. Subnets that the host or the file uses are the last choice."""
+    """Return a documentation subnet (RFC 5737). Avoid `taken` and the host's subnets if possible."""
     return next(_unused(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
 
 

@@ -10,7 +10,7 @@ from vswitchctl.errors import UserError
 
 
 def check_target(file: Path, *, force: bool) -> None:
-    """Refuse a file that must not be written, or that other commands would not read as YAML."""
+    """Raise UserError if the output path is unusable, is not a YAML name, or exists without `force`."""
     if file.is_dir():
         raise UserError(
             f"{file} is a directory", f"give the path of a file, such as {file / 'topology.yaml'}"
@@ -29,7 +29,7 @@ def check_target(file: Path, *, force: bool) -> None:
 
 
 def check_text(text: str) -> None:
-    """Refuse options that would result in an invalid file."""
+    """Raise UserError if the generated topology has an error or a warning."""
     from vswitchctl.topology.load import load_text
 
     for finding in load_text(text, "yaml").findings[:1]:
@@ -54,7 +54,7 @@ def write_file(file: Path, text: str, *, force: bool) -> None:
 
 
 def write_schema(file: Path, *, force: bool) -> str:
-    """Write the JSON Schema, and return a warning if the file does not have the current schema afterwards."""
+    """Write the JSON Schema. Return a warning if the file cannot be updated, or else an empty string."""
     from vswitchctl.topology.schema import json_schema_text
 
     text = json_schema_text()

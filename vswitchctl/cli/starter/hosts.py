@@ -1,4 +1,4 @@
-"""Choose the hosts of a site, and their tunnel addresses. Pure."""
+"""Choose the hosts of a new topology, and their tunnel addresses."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ EXAMPLE_HOSTS: Final = ("example-1", "example-2", "example-3")
 
 @dataclass(frozen=True, slots=True)
 class SiteHosts:
-    """The tunnel address of each host, and the points that the user must check.
+    """The tunnel address of each host, with a note about the values that the user must check.
 
-    The addresses are empty if the site has no overlay.
+    The addresses are empty strings if the topology has no overlay.
     """
 
     addresses: Mapping[str, str]
@@ -33,10 +33,13 @@ def choose_hosts(
     cluster: Mapping[str, str],
     taken: Sequence[IPv4Network],
 ) -> SiteHosts:
-    """Return the requested hosts, else the cluster's hosts, else this host and two examples.
+    """Choose the hosts for a new topology file.
 
-    `cluster` has the address of each host that the daemon knows. Example addresses avoid the subnets in
-    `taken`. Raises UserError.
+    The function uses the hosts from --hosts if that option is given, and otherwise the hosts of the cluster.
+    Without a cluster, the function uses this host and two example hosts.
+
+    `cluster` maps each host that the daemon knows to its address. Example addresses avoid the subnets in
+    `taken`. Raise UserError if there are not enough example addresses.
     """
     names, checks = list(request.hosts or filter(is_name, cluster)), []
     if not request.hosts and len(names) < 2:
@@ -50,8 +53,11 @@ def choose_hosts(
         )
     if request.template is not Template.OVERLAY:
         return SiteHosts(dict.fromkeys(names, ""), " ".join(checks))
-    known = {own_name: _own_address(request, host), **{name: ip for name, ip in cluster.items() if ip}}
-    addresses = {name: request.hosts.get(name) or known.get(name, "") for name in names}
+    detected_addresses = {
+        own_name: _own_address(request, host),
+        **{name: ip for name, ip in cluster.items() if ip},
+    }
+    addresses = {name: request.hosts.get(name) or detected_addresses.get(name, "") for name in names}
     if proposed := [name for name in names if addresses[name] and not request.hosts.get(name)]:
         checks.append(
             f"Check that the proposed tunnel address is correct for these hosts: {', '.join(proposed)}."

@@ -1,4 +1,4 @@
-"""Combine the options and the host's configuration into the values of a template. Pure."""
+"""Compute the values for a topology template from the options of `init` and the host's configuration."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ADD_UPLINK: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """The values of a template. A proposal has either both an uplink and outside addresses, or neither."""
+    """The values that `init` fills into a template. `uplink` and `outside` are both set or both None."""
 
     request: Request
     subnets: tuple[IPv4Network, ...]
@@ -47,7 +47,7 @@ class Proposal:
 
     @property
     def checks(self) -> list[str]:
-        """Return everything that the user must check."""
+        """Return the notes about all proposed values that the user must check."""
         checks = [self.hosts.check, self.no_uplink_check]
         if self.uplink is not None and self.outside is not None:
             outside = self.outside
@@ -58,7 +58,7 @@ class Proposal:
 
 
 def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping[str, str]) -> Proposal:
-    """Fill in the values that the request leaves open. Raises UserError."""
+    """Propose a value for every option that the user omitted. Raise UserError if an option is unusable."""
     uplink = choose_uplink(request, host)
     if uplink is None and request.template is Template.TRUNK:
         uplink = PLACEHOLDER_UPLINK
@@ -123,7 +123,7 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
 
 def _bridge_name(topology: str, host: HostNetwork) -> str:
     """Return a bridge name that is short enough for a device, and that no NIC or Linux bridge uses."""
-    # The device of an Open vSwitch bridge does not count, because an earlier apply may have created it.
+    # Ignore the names of Open vSwitch bridges, because an earlier apply may have created the bridge.
     used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
     name = f"br-{topology}"
     if len(name) <= IFNAME_MAX and name not in used:

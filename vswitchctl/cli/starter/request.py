@@ -30,7 +30,7 @@ class Request:
     name: str = "local"
     interface: str | None = None
     hosts: Mapping[str, str] = field(default_factory=dict)
-    """The tunnel address of each host, or an empty text if the user gave none."""
+    """Maps each host name to its tunnel address, which is an empty string if the user gave no address."""
     underlay: str | None = None
     outside_address: IPv4Address | None = None
     outside_prefix: int | None = None

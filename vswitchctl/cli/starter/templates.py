@@ -1,4 +1,4 @@
-"""Render a proposal as a commented topology file. Pure."""
+"""Render the values that `init` proposes as a commented topology file."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def network_names(template: Template) -> tuple[str, ...]:
 
 
 def render(proposal: Proposal, *, with_schema: bool) -> str:
-    """Return the text of the file. `with_schema` says that the JSON Schema is in the same directory."""
+    """Return the text of the topology file. If `with_schema` is true, link the JSON Schema for editors."""
     sections = (
         _header(proposal, with_schema),
         _hosts(proposal),
@@ -160,7 +160,7 @@ def _router(proposal: Proposal) -> Iterator[str]:
 
 
 def _uplink(proposal: Proposal, name: str, kind: str, *settings: str) -> Iterator[str]:
-    """Yield the node for the uplink's device, if the proposal has one."""
+    """Yield the YAML lines of the uplink node, or nothing if no uplink is proposed."""
     if (uplink := proposal.uplink) is None:
         return
     yield f"  {name}:"

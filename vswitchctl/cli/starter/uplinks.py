@@ -1,8 +1,8 @@
-"""Choose the device for the uplink, without taking a device away from the host. Pure.
+"""Choose a network device for the uplink without disconnecting the host.
 
 The kernel datapath takes over an uplink's device, so `shared_with_host` moves the host's addresses to another
-device. A DHCP client does not follow them, and the host would lose its address when the lease expires. The
-userspace datapath only copies frames, so it is the safe choice for such a device.
+device. A DHCP client stays on the old device, so the host would lose its address when the lease expires. The
+userspace datapath only copies frames, so that datapath is the safe choice for a device that uses DHCP.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from vswitchctl.model.state.host_network import HostInterface, HostNetwork
 from vswitchctl.model.state.link_state import LinkState
 
 UPLINK_KINDS: Final = frozenset({"", "bond", "team", "vlan", "veth", "dsa", "bridge"})
-"""The kinds of devices that lead to a LAN and can send from any MAC address. A physical NIC has no kind."""
+"""The Linux link kinds that connect to a LAN and can send from any MAC address. "" means a physical NIC."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,17 +26,20 @@ class UplinkChoice:
 
     device: str
     shared: bool = False
-    """Whether the host uses the device too."""
+    """True if the host also uses the uplink's device for its own traffic."""
     userspace: bool = False
-    """Whether the host's addresses must stay on the device, which requires the userspace datapath."""
+    """True if the host's addresses must stay on the device, which requires the userspace datapath."""
     lan_device: str = ""
     """The device on which the host has its own address in the uplink's LAN, if that is known."""
     check: str = ""
-    """The user must check these points about the device."""
+    """A note that says what the user must check about the device."""
 
 
 def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
-    """Return the requested device or the best safe device, if there is one. Raises UserError."""
+    """Return the device from --interface, or else the best safe device for the uplink, or else None.
+
+    Raise UserError if the requested device cannot be an uplink.
+    """
     if request.interface is not None:
         return _requested(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
@@ -46,7 +49,8 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
     free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
         return _choice(free[0], request.template, host, proposed=True)
-    if request.template is Template.OVERLAY:  # The host's own device carries the tunnels.
+    # Do not share the device of the default route, because that device carries the tunnels.
+    if request.template is Template.OVERLAY:
         return None
     for route in host.default_routes:
         interface = host.interface(route.device)
@@ -56,7 +60,7 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
 
 
 def obstacle(interface: HostInterface, host: HostNetwork) -> str:
-    """Return the reason why a device should not be proposed, or an empty text."""
+    """Return the reason not to propose a device as the uplink, or an empty string if the device is fine."""
     if reason := _unusable(interface, host):
         return reason
     if interface.promiscuous and interface.kind != "bridge":
@@ -108,7 +112,7 @@ def _can_share_trunk(interface: HostInterface) -> bool:
 
 
 def _bridge_behind(interface: HostInterface, host: HostNetwork) -> str:
-    """Return the Linux bridge that has the other end of a veth pair as a port, or an empty text."""
+    """Return the Linux bridge to which a veth device's peer is attached, or an empty string."""
     peer = host.interface(interface.peer)
     bridge = host.interface(peer.master) if peer is not None else None
     return bridge.name if bridge is not None and bridge.kind == "bridge" and not bridge.owned else ""
