@@ -1,4 +1,4 @@
-"""acls: ACL rules with their hit counters, and the ACL log."""
+"""The `acls` command, which shows the ACL rules with their hit counters, or the ACL log."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 COLUMNS = ("ACL", "RULE", "DIRECTION", "ACTION", "MATCH", "PACKETS", "BYTES", "DESCRIPTION", "SOURCE")
 
 FOLLOW_SECONDS = 5.0
-"""Timeout of long polling for a line: the daemon's maximum."""
+"""The number of seconds for which a request waits for a new log line. This is the daemon's maximum."""
 
 
 def acls(
@@ -61,9 +61,11 @@ def acls(
         if not log:
             print_rules(_select_rules(client, name), json)
             return
-        chosen = None if name is None else {(view.topology, view.acl) for view in _select_rules(client, name)}
+        selected_acls = (
+            None if name is None else {(view.topology, view.acl) for view in _select_rules(client, name)}
+        )
         batches = (
-            [line for line in lines if chosen is None or (line.topology, line.acl) in chosen]
+            [line for line in lines if selected_acls is None or (line.topology, line.acl) in selected_acls]
             for lines in _batches(client, follow)
         )
         if json and not follow:
@@ -95,10 +97,10 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
         return rules
     from vswitchctl.topology.nearest import one_of
 
-    known = {rule.acl for rule in rules} | {f"{rule.topology}/{rule.acl}" for rule in rules}
+    acl_names = {rule.acl for rule in rules} | {f"{rule.topology}/{rule.acl}" for rule in rules}
     raise NotFound(
         f"there is no ACL named '{name}'",
-        one_of(name, sorted(known), "choose from") or "to list the ACLs, run: vswitchctl acls",
+        one_of(name, sorted(acl_names), "choose from") or "to list the ACLs, run: vswitchctl acls",
     )
 
 
@@ -118,41 +120,44 @@ def print_rules(views: Sequence[AclRuleView], json: bool = False) -> None:
 
 
 def _batches(client: Client, follow: bool) -> Iterator[tuple[AclLogLine, ...]]:
-    """The log so far, and then new lines."""
+    """Yield the existing lines of the ACL log. If `follow` is true, then yield new lines as they arrive."""
     lines = client.acl_log()
     yield lines
     if not follow:
         return
     from vswitchctl.cli.reconnect import Reconnect
 
-    reconnect, last, lost = Reconnect(), lines[-1] if lines else None, False
+    reconnect, last_line, disconnected = Reconnect(), lines[-1] if lines else None, False
     reconnect.reached()
     while True:
         try:
-            if lost and last not in client.acl_log():
-                last = None  # of a former daemon: the present one counts anew
-            lines = client.acl_log(last.number if last else 0, FOLLOW_SECONDS)
+            if disconnected and last_line not in client.acl_log():
+                last_line = None  # The daemon has restarted, so its line numbers start again.
+            lines = client.acl_log(last_line.number if last_line else 0, FOLLOW_SECONDS)
         except RetryableError as error:
-            lost = True
+            disconnected = True
             reconnect.lost(error)
             continue
         reconnect.reached()
-        lost = False
+        disconnected = False
         yield lines
-        last = lines[-1] if lines else last
+        last_line = lines[-1] if lines else last_line
 
 
 def log_text(line: AclLogLine) -> str:
-    """'2026-01-31T12:00:00Z web-told/web 2 reject in web:eth0: tcp 10.1.0.22:40000 > 10.1.0.11:81'."""
-    when = f"{line.time:%Y-%m-%dT%H:%M:%SZ}"
-    what = " ".join(
+    """Format an entry of the ACL log as one line of text.
+
+    Example: '2026-01-31T12:00:00Z shop/web 2 reject in web:eth0: tcp 10.1.0.22:40000 > 10.1.0.11:81'.
+    """
+    timestamp = f"{line.time:%Y-%m-%dT%H:%M:%SZ}"
+    rule = " ".join(
         (f"{line.topology}/{line.acl}", str(line.rule), line.verdict, line.direction, line.interface)
     )
-    about = f" ({' '.join(line.description.split())})" if line.description else ""
-    more = (
+    description = f" ({' '.join(line.description.split())})" if line.description else ""
+    omitted_note = (
         f" [earlier packets that were not logged because of the log rate limit: {line.left_out}]"
         if line.left_out
         else ""
     )
-    where = f" ({line.source})" if line.source else ""
-    return f"{when} {what}: {line.packet}{about}{where}{more}"
+    source = f" ({line.source})" if line.source else ""
+    return f"{timestamp} {rule}: {line.packet}{description}{source}{omitted_note}"

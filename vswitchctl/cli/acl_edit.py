@@ -1,4 +1,4 @@
-"""acl and group: show, set or remove one ACL or group of a running topology, without the rest."""
+"""The `acl` and `group` commands, which show, set or remove one ACL or group of an applied topology."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ EntryArgument = Annotated[
 
 
 SECTIONS: dict[str, Section] = {"acl": "acls", "group": "groups"}
-"""Group of commands -> section of a topology."""
+"""Maps the name of a command group to the section of the topology that its commands edit."""
 
 
 def register(app: typer.Typer) -> None:
@@ -89,11 +89,11 @@ def show(
     import yaml
 
     with context.client(ctx) as client:
-        found = client.policy(topology, _section(ctx), name)
+        definition = client.policy(topology, _section(ctx), name)
     if json:
-        print_json({name: found})
+        print_json({name: definition})
     else:
-        print_document(yaml.safe_dump(found, sort_keys=False, default_flow_style=None).rstrip())
+        print_document(yaml.safe_dump(definition, sort_keys=False, default_flow_style=None).rstrip())
 
 
 def put(

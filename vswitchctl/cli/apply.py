@@ -1,4 +1,7 @@
-"""apply and destroy: show the plan, ask, start the operation, and follow it to its end."""
+"""The `apply` and `destroy` commands.
+
+Both commands show the plan, ask for confirmation, start the operation and wait for the operation to finish.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +28,14 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
 
 TIMEOUT = scaled(300.0)
-"""Seconds: far above an apply of 1,000 namespaces, short enough for a script that waits for nothing."""
+"""The default number of seconds to wait for an operation.
+
+The value is far above the time to apply 1,000 namespaces, but short enough for a script whose operation
+hangs.
+"""
 
 STEP_WIDTH = 30
-"""Columns of the current step, so that the bar keeps its place on a terminal of 80."""
+"""The maximum width of the progress bar's label, chosen so that the bar fits in an 80-column terminal."""
 
 
 def register(app: typer.Typer) -> None:
@@ -70,7 +77,7 @@ def apply(
         )
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # Print the faults last, even if both streams go to one file.
+            sys.stdout.flush()  # Print the faults last, even if stdout and stderr go to the same file.
             print_faults(client, plan.topology)
         if within is not None:
             ask_to_confirm(client, operation, json)
@@ -104,9 +111,10 @@ def destroy(
 def confirm(
     plan: PlanView, question: str, yes: bool, json: bool, verbose: bool = False, document: object = None
 ) -> None:
-    """Show the plan, and ask unless --yes is given. With --json standard output stays free.
+    """Show the plan, and ask the user for confirmation unless --yes is given.
 
-    The operation is bound to the planned generation, so that it reverts no change made meanwhile.
+    With --json, the plan goes to standard error. The caller binds the operation to the generation of the
+    plan, so the operation cannot revert a change that was applied in the meantime.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
@@ -114,7 +122,7 @@ def confirm(
     if yes or not (changes_hosts or (declared is not None and declared.changes)):
         return
     if sys.stdin is None or not sys.stdin.isatty():
-        if not changes_hosts:  # Scripts rely on this: only a change of devices or flows requires --yes.
+        if not changes_hosts:  # Scripts need --yes only if the plan changes devices or flows.
             return
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
     if not ask_yes_or_no(question):
@@ -128,7 +136,11 @@ def finish(
     json: bool,
     plan: PlanView | None = None,
 ) -> None:
-    """Follow an operation to its end, and print that. plan: what it does on all hosts, if known."""
+    """Wait for an operation to finish, and print its result.
+
+    If `timeout` is None, the function does not wait. The optional `plan` supplies the number of changes on
+    all hosts.
+    """
     last = operation if timeout is None else _follow(client, operation, timeout)
     if json:
         print_json(last)
@@ -151,7 +163,11 @@ def finish(
 
 
 def _done(last: OperationView, plan: PlanView | None) -> str:
-    """An operation counts the changes of the host that was asked."""
+    """Return the summary line for a successful operation.
+
+    An operation counts only the changes on the host that received the request, so the total for several hosts
+    comes from `plan`.
+    """
     changes = counted(last.total, "change")
     if last.hosts and plan is not None:
         changes = f"{counted(len(plan.changes) + flow_total(plan), 'change')} on {len(last.hosts) + 1} hosts"
@@ -163,9 +179,9 @@ def _done(last: OperationView, plan: PlanView | None) -> str:
 
 
 def _follow(client: Client, operation: OperationView, timeout: float) -> OperationView:
-    """The operation's last state. Raises RetryableError where it takes longer than `timeout` seconds."""
+    """Wait for an operation and return its final state. Raise RetryableError after `timeout` seconds."""
     destroyed = operation.kind == "destroy"
-    follow = (
+    remedy = (
         "to see the progress, run: vswitchctl show hosts"
         if destroyed
         else f"to see the progress, run: vswitchctl show topology {operation.topology}"
@@ -175,28 +191,33 @@ def _follow(client: Client, operation: OperationView, timeout: float) -> Operati
     except KeyboardInterrupt:
         error_line(
             f"the command was interrupted, but the daemon continues the {operation.kind} operation on "
-            f"topology '{operation.topology}'; {follow}"
+            f"topology '{operation.topology}'; {remedy}"
         )
         raise typer.Exit(130) from None
     if last.state == "running":
-        silent = ", ".join(one.host for one in last.hosts if one.state == "running")
-        if silent:
+        pending_hosts = ", ".join(
+            host_state.host for host_state in last.hosts if host_state.state == "running"
+        )
+        if pending_hosts:
             message = (
                 f"the {operation.kind} operation on topology '{operation.topology}' has not finished within "
                 f"the timeout of {counted(timeout, 'second')}. The daemon is still waiting for these hosts: "
-                f"{silent}"
+                f"{pending_hosts}"
             )
         else:
             message = (
                 f"the {operation.kind} operation on topology '{operation.topology}' has not finished after "
                 f"{counted(timeout, 'second')}, and continues in the daemon"
             )
-        raise RetryableError(message, follow)
+        raise RetryableError(message, remedy)
     return last
 
 
 def _watch(events: Iterator[OperationView], operation: OperationView) -> OperationView:
-    """The last event, with a progress bar on standard error meanwhile where that is a terminal."""
+    """Read all progress events of an operation, and return the last event.
+
+    If standard error is a terminal, the function shows a progress bar there.
+    """
     last = operation
     if is_plain(sys.stderr):
         for last in events:  # noqa: B007
@@ -213,11 +234,15 @@ def _watch(events: Iterator[OperationView], operation: OperationView) -> Operati
     )
     with Progress(*columns, console=terminal, transient=True, disable=not terminal.is_terminal) as bar:
         task = bar.add_task(operation.kind, total=None)
-        others = {one.host: bar.add_task(one.host, total=1) for one in operation.hosts}
+        host_tasks = {
+            host_state.host: bar.add_task(host_state.host, total=1) for host_state in operation.hosts
+        }
         for last in events:
             step = (last.step or last.kind)[:STEP_WIDTH]
             bar.update(task, completed=last.done, total=last.total or None, description=step)
-            for one in last.hosts:
-                said = f"{one.host}: {one.reason or one.state}"[:STEP_WIDTH]
-                bar.update(others[one.host], completed=one.state == "done", description=said)
+            for host_state in last.hosts:
+                label = f"{host_state.host}: {host_state.reason or host_state.state}"[:STEP_WIDTH]
+                bar.update(
+                    host_tasks[host_state.host], completed=host_state.state == "done", description=label
+                )
     return last

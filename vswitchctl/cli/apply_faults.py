@@ -1,4 +1,4 @@
-"""After an apply, report the parts of the network that are in sync but do not work."""
+"""Report the parts of the network that do not work although `apply` configured them successfully."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ MAX_FAULTS: Final = 5
 
 
 def print_faults(client: Client, topology: str) -> None:
-    """Print the faults of a topology and of the hosts on standard error. No fault changes the exit code."""
+    """Print the faults of a topology and of the hosts on standard error, without changing the exit code."""
     try:
         faults = [fault for fault in client.faults() if fault.topology in ("", topology)]
-    except NotFound:  # The daemon is of an older release, which does not report the health.
+    except NotFound:  # Older releases of the daemon do not report the network's health.
         return
     except VswitchctlError as error:
         print_lines([f"warning: the health of topology '{topology}' is unknown: {error.message}"], err=True)

@@ -1,8 +1,8 @@
-"""The table of all commands, and their lazy loading.
+"""The table of all commands, and the code that loads a command on demand.
 
-Typer reads the signature of each function that it turns into a command. For all commands together, this takes
-longer than most commands run. Therefore only the typed command is loaded, except for the help and for an
-unknown name.
+Typer reads the signature of each function that it turns into a command. Reading all signatures takes longer
+than running most commands. Therefore only the requested command is loaded, unless the user asks for the help
+or types an unknown command.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ SECTIONS: Final = {
         "help": "help",
     },
 }
-"""The sections of `--help`. Each has the names of its commands, and the files that define them."""
+"""The sections of `--help`. Each section maps command names to the modules that define the commands."""
 
 FILES: Final = {name: file for section in SECTIONS.values() for name, file in section.items()}
 
@@ -91,17 +91,18 @@ class Commands(Group):
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name not in self.commands:
-            # For an unknown name, Typer suggests a similar one of all commands.
+            # If the name is unknown, load all commands so that Typer can suggest a similar name.
             for file in [FILES[cmd_name]] if cmd_name in FILES else dict.fromkeys(FILES.values()):
                 self.commands.update(commands_of(file))
         return self.commands.get(cmd_name)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        # Shell completion reads incomplete command lines, and `acl show` must not become `show acls` there.
+        # Shell completion parses incomplete command lines. During completion, `acl show` must therefore not
+        # be rewritten to `show acls`.
         return super().resolve_command(ctx, args if ctx.resilient_parsing else translate(args, FILES))
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        """Write the commands first, because a new user needs them more than the global options."""
+        """Write the help page with the commands before the global options, which new users need less."""
         self.format_usage(ctx, formatter)
         self.format_help_text(ctx, formatter)
         for title, names in SECTIONS.items():
@@ -115,7 +116,7 @@ class Commands(Group):
 def commands_of(file: str) -> dict[str, Any]:
     """Return the commands that a file of this package defines, by name and in the order of `--help`."""
     app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
-    names = [name for name, its_file in FILES.items() if its_file == file]
+    names = [name for name, command_file in FILES.items() if command_file == file]
     # A module has `register` if it defines command groups, or commands whose names differ from the names of
     # their functions.
     if hasattr(module, "register"):

@@ -1,4 +1,4 @@
-"""completion: shell completion (bash, zsh, fish) of commands, options and names."""
+"""The `completion` command, which prints the completion script for bash, zsh or fish."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import typer
 from vswitchctl.cli.common.output import print_document
 
 VARIABLE = "_VSWITCHCTL_COMPLETE"
-"""Environment variable with which the script calls this program, named as by Typer."""
+"""The environment variable that the shell script sets to request completions. Typer determines the name."""
 
 BASH = """\
 _vswitchctl_completion() {
@@ -55,7 +55,10 @@ def completion(
 
 
 def prepare() -> None:
-    """Register Typer's completion classes, which it does only with completion options of its own."""
+    """Register Typer's completion classes.
+
+    Typer registers the classes automatically only if a program uses Typer's built-in completion options.
+    """
     from typer.completion import get_completion_inspect_parameters
 
     get_completion_inspect_parameters()

@@ -1,4 +1,4 @@
-"""confirm: keep a change that was applied with --confirm; and the question about it on a terminal."""
+"""The `confirm` command and the interactive prompt, which keep a change that was applied with --confirm."""
 
 from __future__ import annotations
 
@@ -50,14 +50,14 @@ def confirm(
 
 
 def _confirmed(client: Client, name: str) -> GenerationView:
-    """Confirm the change; returns the generation that stays."""
+    """Confirm the pending change of a topology, and return the confirmed generation."""
     from vswitchctl.model.views.entities import GenerationView
 
     return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView)
 
 
 def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None:
-    """Tell until when the change is to be confirmed; on a terminal, Enter confirms it."""
+    """Print the deadline for confirming a change. On a terminal, let the user confirm by pressing Enter."""
     name, number = operation.topology, operation.generation
     terminal = console(err=True)
     view = _stored(client, operation)
@@ -67,27 +67,27 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
             f"generations, run: vswitchctl history {name}"
         )
         raise typer.Exit(1)
-    until = view.confirm_by
-    if until is None:
+    deadline = view.confirm_by
+    if deadline is None:
         terminal.print(f"generation {number} of topology {name} stays in effect and needs no confirmation")
         return
-    at = f"{until.astimezone():%H:%M:%S}"
+    expiry = f"{deadline.astimezone():%H:%M:%S}"
     if json or not sys.stdin.isatty():
         terminal.print(
-            f"{name}: the change will be rolled back at {at} unless confirmed; to keep the change, run: "
+            f"{name}: the change will be rolled back at {expiry} unless confirmed; to keep the change, run: "
             f"vswitchctl confirm {name}"
         )
         return
-    termios.tcflush(sys.stdin, termios.TCIFLUSH)  # an Enter from before this question is no answer to it
+    termios.tcflush(sys.stdin, termios.TCIFLUSH)  # Discard keys that were pressed before the prompt.
     terminal.print(
-        f"{name}: the change will be rolled back at {at} unless confirmed. Press Enter to keep the change"
+        f"{name}: the change will be rolled back at {expiry} unless confirmed. Press Enter to keep the change"
     )
-    left = (until - datetime.now(UTC)).total_seconds()
-    if select.select([sys.stdin], [], [], max(0.0, left))[0] and sys.stdin.readline():
+    seconds_left = (deadline - datetime.now(UTC)).total_seconds()
+    if select.select([sys.stdin], [], [], max(0.0, seconds_left))[0] and sys.stdin.readline():
         print_text(f"{name}: generation {_confirmed(client, name).generation} is confirmed")
         return
     view = _stored(client, operation)
-    if view is not None and view.confirm_by is None:  # from another session
+    if view is not None and view.confirm_by is None:  # Another session has confirmed the change.
         print_text(f"{name}: generation {number} is confirmed")
         return
     terminal.print(
@@ -98,7 +98,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
 
 
 def _stored(client: Client, operation: OperationView) -> TopologyView | None:
-    """The topology, None where it is at another generation than that of the operation, or is gone."""
+    """Return the topology if it is still at the operation's generation, and None otherwise."""
     try:
         view = client.topology(operation.topology).view
     except NotFound:

@@ -1,4 +1,4 @@
-"""conns: show and flush the conntrack entries of interfaces with ACLs, and translated ones."""
+"""The `conns` command, which lists or deletes the conntrack entries of interfaces with ACLs or NAT."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def conns(
         "protocol": protocol, "address": address, "port": port, "state": state,
     }  # fmt: skip
     if flush and host is None:
-        context.invocation(ctx).host = "."  # what others have is not ended from here
+        context.invocation(ctx).host = "."  # By default, --flush deletes only this host's connections.
     with context.client(ctx) as client:
         views = client.list("/connections", ConnectionView, **query)
         if not flush:
@@ -105,34 +105,41 @@ def conns(
             print_table(COLUMNS, map(_row, views))
             if not views or not ask_yes_or_no(f"Delete {counted(len(views), 'connection')}?"):
                 return
-        done = client.one("DELETE", "/connections", FlushView, **query)
+        result = client.one("DELETE", "/connections", FlushView, **query)
     if json:
-        print_json(done)
+        print_json(result)
         return
-    print_text(f"{counted(done.flushed, 'connection')} deleted")
-    if done.left:
-        warning_line(f"{counted(done.left, 'connection')} could not be deleted: {done.reason}")
+    print_text(f"{counted(result.flushed, 'connection')} deleted")
+    if result.left:
+        warning_line(f"{counted(result.left, 'connection')} could not be deleted: {result.reason}")
 
 
 def _row(view: ConnectionView) -> tuple[str, ...]:
     arrow = {"in": "←", "out": "→"}.get(view.direction, "")
     state = "denied" if view.denied else view.state.lower()
-    left = "" if view.timeout is None else f"{view.timeout} s"
-    return view.interface, arrow, _words(view), state, left, " + ".join(view.acls)
+    expires = "" if view.timeout is None else f"{view.timeout} s"
+    return view.interface, arrow, _words(view), state, expires, " + ".join(view.acls)
 
 
 def _words(view: ConnectionView) -> str:
-    """'tcp 10.1.0.21:40000 > 10.1.0.11:80'; of a translated one also what its other side sees."""
-    ends, reply = view.original, view.reply
-    words = f"{view.protocol} {_side(ends.source, ends.source_port)} > {_target(ends)}"
+    """Format a connection, such as 'tcp 10.1.0.21:40000 > 10.1.0.11:80'.
+
+    For a NAT connection, the text also contains the translated addresses.
+    """
+    original, reply = view.original, view.reply
+    text = f"{view.protocol} {_side(original.source, original.source_port)} > {_target(original)}"
     if not view.router:
-        return words
-    seen = _side(reply.destination, reply.destination_port), _side(reply.source, reply.source_port)
-    source = "" if seen[0] == _side(ends.source, ends.source_port) else f" as {seen[0]}"
+        return text
+    translated = _side(reply.destination, reply.destination_port), _side(reply.source, reply.source_port)
+    source = "" if translated[0] == _side(original.source, original.source_port) else f" as {translated[0]}"
     return (
-        words
+        text
         + source
-        + ("" if seen[1] == _side(ends.destination, ends.destination_port) else f" to {seen[1]}")
+        + (
+            ""
+            if translated[1] == _side(original.destination, original.destination_port)
+            else f" to {translated[1]}"
+        )
     )
 
 

@@ -1,4 +1,4 @@
-"""convert: the same topology in another format."""
+"""The `convert` command, which writes a topology file in another format."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""run, up, restart, down: the daemon itself."""
+"""The `run`, `up`, `restart` and `down` commands, which start and stop the daemon."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ def run(
     """Run the daemon in the foreground. The systemd unit uses this command."""
     _require_root("run")
     settings = context.settings(ctx, host=host, intent_remote=database)
-    gc.disable()  # Imports create many objects and almost no garbage.
+    gc.disable()  # Pause the garbage collector, because imports create many objects and almost no garbage.
     from vswitchctl.daemon.switch import opened
 
     with opened(settings) as switch:
-        from vswitchctl.daemon import main  # while the switch lists its flows
+        from vswitchctl.daemon import main  # To save time, this import runs while the switch dumps its flows.
 
         gc.freeze()
         gc.enable()
@@ -103,7 +103,7 @@ def down(
 
 
 def _report(work: Callable[[Callable[[str], None], Callable[[str], None]], None], json: bool) -> None:
-    """Print a sentence for each thing that was done, or one JSON document with the steps and sentences."""
+    """Run `work`, and print a message for each step. With --json, print all steps as one document."""
     steps: list[str] = []
     messages: list[str] = []
     work(steps.append, messages.append if json else lambda message: print_lines([message]))

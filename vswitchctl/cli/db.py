@@ -1,4 +1,4 @@
-"""db: the intent database: cluster membership, backup and restore, compaction, schema upgrade."""
+"""The `db` commands, which manage the intent database: its cluster, backups, compaction and schema."""
 
 from __future__ import annotations
 
@@ -69,15 +69,15 @@ def init(
 
     The database keeps all its topologies. To add another host, run 'vswitchctl db join' on that host.
     """
-    kept = _cluster(ctx).init(address, recover=recover)
+    backup_file = _cluster(ctx).init(address, recover=recover)
     _say(
         json,
-        {"address": address, "before": kept},
+        {"address": address, "before": backup_file},
         (
             "the database is now a cluster with one member; to add another host, run 'vswitchctl db join' "
             "on that host"
         ),
-        kept,
+        backup_file,
     )
 
 
@@ -113,12 +113,17 @@ def join(
     cluster = _cluster(ctx)
     if replace and not yes:
         _confirm_losses(cluster, members)
-    kept = cluster.join(address, members, replace=replace)
-    _say(json, {"address": address, "before": kept}, "this host is a member of the cluster", kept)
+    backup_file = cluster.join(address, members, replace=replace)
+    _say(
+        json, {"address": address, "before": backup_file}, "this host is a member of the cluster", backup_file
+    )
 
 
 def _confirm_losses(cluster: Cluster, members: list[str]) -> None:
-    """Ask before networks of this host are removed. Raises UserError where there is no terminal."""
+    """Ask for confirmation if joining the cluster would delete topologies from this host.
+
+    Raise UserError if confirmation is needed and standard input is not a terminal.
+    """
     try:
         lost = cluster.missing_topologies(members)
     except VswitchctlError as error:
@@ -131,19 +136,19 @@ def _confirm_losses(cluster: Cluster, members: list[str]) -> None:
         ) from error
     if not lost:
         return
-    said = (
+    message = (
         "joining the cluster would delete these topologies from this host, because the cluster does not "
         f"have them: {', '.join(lost)}"
     )
     if not sys.stdin.isatty():
         raise UserError(
-            said,
+            message,
             (
                 "apply these topologies to the cluster first and then join again, or add --yes to delete "
                 "the topologies"
             ),
         )
-    ask_yes_or_no(f"{said}. Continue?", abort=True)
+    ask_yes_or_no(f"{message}. Continue?", abort=True)
 
 
 @group.command()
@@ -171,14 +176,14 @@ def leave(
         cluster.remove(member)
         _say(json, {"left": member}, f"{member} is no longer a member of the cluster")
         return
-    kept = cluster.leave()
-    said = (
+    backup_file = cluster.leave()
+    message = (
         "this host has left the cluster"
-        if kept is not None
+        if backup_file is not None
         else "this host was the last member, so the database is now a standalone database again"
     )
-    _say(json, {"left": "here", "before": kept}, said, kept)
-    if kept is not None:
+    _say(json, {"left": "here", "before": backup_file}, message, backup_file)
+    if backup_file is not None:
         note_line(
             "the networks of this host keep working. The daemon now needs a remote connection to the "
             "cluster's database; set VSWITCHCTL_INTENT_REMOTE to the addresses of the cluster members, "
@@ -203,8 +208,8 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
         if view.members:
             print_table(COLUMNS, (_row(member) for member in view.members))
         for fault in faults(view):
-            say = error_line if fault.level == "error" else warning_line
-            say(f"{fault.found}; {fault.remedy}")
+            print_fault = error_line if fault.level == "error" else warning_line
+            print_fault(f"{fault.found}; {fault.remedy}")
         if view.kind != "file":
             _ask_hosts(ctx)
     if not view.writable:
@@ -212,7 +217,10 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
 
 
 def _ask_hosts(ctx: typer.Context) -> None:
-    """Report other hosts' damaged members, and different databases (split brain): only daemons know."""
+    """Report damaged database members on other hosts, and hosts with different databases (split brain).
+
+    The function queries the daemon, because only the daemons have this information.
+    """
     from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, problem_texts, split_text
 
     try:
@@ -266,8 +274,13 @@ def restore(
             err=False,
             abort=True,
         )
-    kept = _upkeep(ctx).restore(file)
-    _say(json, {"file": file, "before": kept}, f"restored the database from the backup {file}", kept)
+    backup_file = _upkeep(ctx).restore(file)
+    _say(
+        json,
+        {"file": file, "before": backup_file},
+        f"restored the database from the backup {file}",
+        backup_file,
+    )
 
 
 @group.command()
@@ -288,12 +301,12 @@ def upgrade(ctx: typer.Context, json: JsonOption = False) -> None:
     The database keeps running during the upgrade.
     """
     before, after = _upkeep(ctx).upgrade()
-    said = (
+    message = (
         f"the database already has the latest schema, version {before}"
         if before == after
         else f"upgraded the database schema from version {before} to version {after}"
     )
-    _say(json, {"before": before, "after": after}, said)
+    _say(json, {"before": before, "after": after}, message)
 
 
 def _cluster(ctx: typer.Context) -> Cluster:
@@ -328,16 +341,16 @@ def _say(json: bool, document: dict[str, object], text: str, kept: Path | None =
 def _summary(view: ClusterView) -> str:
     from vswitchctl.model.views.database import FAILED
 
-    about = f"schema {view.schema_version}, {view.size:,} bytes"
+    schema_and_size = f"schema {view.schema_version}, {view.size:,} bytes"
     if view.kind == "remote":
         return (
             f"this host is not a member of a cluster, and uses the database at {view.remote} (schema "
             f"{view.schema_version})"
         )
     if view.kind == "file":
-        return f"this host has a standalone database; {about}"
+        return f"this host has a standalone database; {schema_and_size}"
     role = f"this host has the role {view.role} in Raft term {view.term}"
-    details = ", ".join((counted(view.entries, "Raft log entry", "Raft log entries"), about))
+    details = ", ".join((counted(view.entries, "Raft log entry", "Raft log entries"), schema_and_size))
     summary = f"{view.state}; {role} ({details})"
     if view.writable or view.state == FAILED:
         return summary

@@ -1,4 +1,4 @@
-"""doctor: diagnose faults that would keep this host's networks from working, with remedies."""
+"""The `doctor` command, which finds configuration problems on the hosts and suggests remedies."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def _findings(ctx: typer.Context) -> tuple[FindingView, ...]:
 
 
 def _print_findings(views: list[FindingView]) -> None:
-    """Print a table. Each row begins with the level, also if a column for the host is needed."""
+    """Print the check results as a table. The severity column comes first, even before the HOST column."""
     columns, rows = list(COLUMNS), [list(_row(view)) for view in views]
     if len({view.host for view in views}) > 1:
         columns.insert(1, "HOST")
@@ -67,14 +67,14 @@ def _print_findings(views: list[FindingView]) -> None:
 
 def _row(view: FindingView) -> tuple[RenderableType, ...]:
     entity = f"{view.topology}/{view.entity}" if view.entity else ""
-    where = " ".join(filter(None, (entity, f"({view.source})" if view.source else "")))
-    lines = [f"{view.found}" + (f": {where}" if where else "")]
+    location = " ".join(filter(None, (entity, f"({view.source})" if view.source else "")))
+    lines = [f"{view.found}" + (f": {location}" if location else "")]
     lines += [f"→ {view.remedy}"] if view.remedy else []
     return view.level, view.area, view.check, cell_of_lines(lines)
 
 
 def _summary(views: tuple[FindingView, ...]) -> str:
-    """'18 checks: 1 error, 2 warnings'."""
+    """Return a summary such as '18 checks: 1 error, 2 warnings'."""
     counts = [(sum(view.level == level for view in views), level) for level in ("error", "warning")]
-    said = ", ".join(counted(count, level) for count, level in counts if count)
-    return f"{counted(len(views), 'check')}: {said or 'all is well'}"
+    problems = ", ".join(counted(count, level) for count, level in counts if count)
+    return f"{counted(len(views), 'check')}: {problems or 'all is well'}"

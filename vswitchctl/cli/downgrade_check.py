@@ -21,11 +21,14 @@ from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.settings import Settings
 
 EXIT_REFUSED: Final = 3
-"""`prerm` stops only for this exit code, so that a broken installation can still be downgraded."""
+"""The exit code that makes the package's `prerm` script refuse a downgrade.
+
+The script ignores other exit codes, so that a broken installation can still be downgraded.
+"""
 
 
 def main(version: str) -> int:
-    """Print the stored keys that the version does not support, and return the exit code."""
+    """Print the keys of stored topologies that `version` does not support, and return the exit code."""
     try:
         config_file.load(os.environ)
         settings = Settings()

@@ -1,4 +1,4 @@
-"""events: show the event journal, and follow the event stream."""
+"""The `events` command, which lists past events or prints new events as they happen."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ STYLES = {
     "failed": "bold red", "lost": "bold red",
     "begun": "cyan", "step": "cyan",
 }  # fmt: skip
-"""By what happened. Green: as it should be; yellow: away, or altered; red: needs attention."""
+"""The colour for each kind of event.
+
+Green marks a healthy state, yellow marks something that is missing or has changed, and red marks a failure.
+"""
 
 KIND_WIDTH = 20
 
@@ -66,8 +69,8 @@ def events(
     """
     from vswitchctl.model.views.events import EventView
 
-    given: dict[str, Any] = {"kind": kind, "topology": topology, "entity": entity}
-    query = {name: value for name, value in given.items() if value}
+    filters: dict[str, Any] = {"kind": kind, "topology": topology, "entity": entity}
+    query = {name: value for name, value in filters.items() if value}
     with context.client(ctx) as client:
         if not follow:
             views = client.list("/events", EventView, **query, format="json")
@@ -91,14 +94,14 @@ def _print(terminal: Console, views: tuple[EventView, ...]) -> None:
 
 
 def event_text(view: EventView) -> Text:
-    """'2026-01-31T12:00:00Z drift.found          two-tenants: links/... is not as declared any more: ...'."""
+    """Format an event as one coloured line with its time, kind, topology and message."""
     from rich.text import Text
 
-    what = view.kind.partition(".")[2]
-    where = f"{view.topology}: " if view.topology else ""
+    action = view.kind.partition(".")[2]
+    prefix = f"{view.topology}: " if view.topology else ""
     message = " ".join(view.message.split())
     return Text.assemble(
         (f"{view.time:%Y-%m-%dT%H:%M:%SZ} ", "dim"),
-        (f"{view.kind:<{KIND_WIDTH}}", STYLES.get(what, "")),
-        f"{where}{message}",
+        (f"{view.kind:<{KIND_WIDTH}}", STYLES.get(action, "")),
+        f"{prefix}{message}",
     )

@@ -1,4 +1,4 @@
-"""flows: show OpenFlow flows in words, with the entity that each is for, and its hit counters."""
+"""The `flows` command, which describes each OpenFlow flow with its topology object and its hit counters."""
 
 from __future__ import annotations
 
@@ -196,10 +196,10 @@ def flows(
 
 
 def _note_omitted(client: Client, query: dict[str, Any]) -> None:
-    """Say how many flows `--limit` has left out, if there are any."""
+    """Print a note with the number of flows that `--limit` has omitted, if any."""
     limit = query["limit"]
-    counting = {"limit": limit + MAX_COUNTED, "fields": "priority", "sort": "none", "window": None}
-    omitted = len(client.get_json("/flows", **{**query, **counting})) - limit
+    count_query = {"limit": limit + MAX_COUNTED, "fields": "priority", "sort": "none", "window": None}
+    omitted = len(client.get_json("/flows", **{**query, **count_query})) - limit
     if omitted > 0:
         sys.stdout.flush()
         count = f"{'at least ' if omitted == MAX_COUNTED else ''}{omitted:,}"
@@ -212,15 +212,17 @@ def _note_omitted(client: Client, query: dict[str, Any]) -> None:
 
 def _print_flows(views: tuple[FlowView, ...], fields: str | None, sort: Sort, json: bool) -> None:
     if json:
-        chosen = None if fields is None else {name.strip() for name in fields.split(",")}
-        print_json([view.model_dump(mode="json", include=chosen) for view in views])
+        selected_fields = None if fields is None else {name.strip() for name in fields.split(",")}
+        print_json([view.model_dump(mode="json", include=selected_fields) for view in views])
     elif fields is not None:
         names = [name.strip() for name in fields.split(",") if name.strip()]
         print_table([name.upper() for name in names], (_cells(view, names) for view in views))
     elif sort is Sort.TABLE:
         _print_by_table(views)
     else:
-        print_views(("BRIDGE", "TABLE", *_COLUMNS), ((v.bridge, v.table, *_row(v)) for v in views), views)
+        print_views(
+            ("BRIDGE", "TABLE", *_COLUMNS), ((view.bridge, view.table, *_row(view)) for view in views), views
+        )
 
 
 _COLUMNS = ("PRIO", "PACKETS", "PER SECOND", "FLOW", "FOR")
@@ -241,22 +243,25 @@ def _flow(view: FlowView) -> str:
 
 
 def _reason(view: FlowView) -> str:
-    """What it is there for: 'web-acl/acls/web rule 3 (web.yaml:31)'."""
+    """Describe the topology object that a flow implements, such as 'shop/acls/web rule 3 (web.yaml:31)'."""
     rule = f" rule {view.rule}" if view.rule else ""
     source = f" ({view.source})" if view.source else ""
     return f"{view.entity or view.cookie}{rule}{source}"
 
 
 def _print_by_table(views: Sequence[FlowView]) -> None:
-    """A part for each table of each bridge, which is named with its host where there are several."""
-    terminal, several = console().is_terminal, len({view.host for view in views}) > 1
+    """Print one section for each OpenFlow table of each bridge.
+
+    If the flows come from several hosts, each heading also names the host.
+    """
+    terminal, several_hosts = console().is_terminal, len({view.host for view in views}) > 1
     for (host, bridge, table), members in groupby(views, key=lambda v: (v.host, v.bridge, v.table)):
-        title = f"{host} {bridge} {table}" if several else f"{bridge} {table}"
+        title = f"{host} {bridge} {table}" if several_hosts else f"{bridge} {table}"
         if terminal:
             print_text(title)
             print_table(_COLUMNS, map(_row, members))
         else:
-            # Rich takes 0.2 ms a line; a bridge may have 100,000 flows.
+            # Avoid Rich here, because Rich takes 0.2 ms per line and a bridge may have 100,000 flows.
             print_lines((title, *_lines(members)))
 
 

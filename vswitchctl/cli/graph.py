@@ -1,4 +1,4 @@
-"""graph: draw a topology, from a file or as it is applied, with the status of each part."""
+"""The `graph` command, which draws a topology file, or an applied topology with the status of its objects."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.topology import Topology
 
 DRAWING_WIDTH = 120
-"""Columns of a drawing in a pipe, where no terminal says how many there are."""
+"""The width of a text drawing in characters, if the output is not a terminal."""
 
 
 class Picture(StrEnum):
@@ -56,20 +56,20 @@ def graph(
     """Draw a topology. The formats are text for the terminal, SVG, PNG, DOT, GraphML and node-link JSON."""
     if json and picture not in (None, Picture.JSON):
         raise UserError(f"--json cannot be combined with --format {picture}", "omit one of the two options")
-    chosen = Picture.JSON if json else picture or _by_suffix(output)
-    if chosen is Picture.PNG and output is None and sys.stdout.isatty():
+    output_format = Picture.JSON if json else picture or _by_suffix(output)
+    if output_format is Picture.PNG and output is None and sys.stdout.isatty():
         raise UserError("cannot write a PNG image to a terminal", "add -o topology.png")
     topology, statuses = _find(ctx, what)
-    if chosen is Picture.TERMINAL and output is None:
+    if output_format is Picture.TERMINAL and output is None:
         _draw(topology, statuses)
         return
-    data = _render(topology, statuses, chosen)
+    data = _render(topology, statuses, output_format)
     if output is not None:
         output.write_bytes(data)
-    elif chosen is Picture.PNG:
+    elif output_format is Picture.PNG:
         write_binary(data)
     else:
-        print_document(data.decode(), markup=chosen is not Picture.JSON)
+        print_document(data.decode(), markup=output_format is not Picture.JSON)
 
 
 def _by_suffix(output: Path | None) -> Picture:
@@ -84,7 +84,7 @@ def _by_suffix(output: Path | None) -> Picture:
 
 
 def _find(ctx: typer.Context, what: str) -> tuple[Topology, dict[str, str]]:
-    """Return the applied topology with the status of each entity, or else the topology in the file."""
+    """Return an applied topology with the status of each object, or load the topology from a file."""
     path = Path(what)
     if (may_be_file(what) or path.exists()) and not _is_applied(ctx, what):
         return read_document(path).topology, {}

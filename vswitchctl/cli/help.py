@@ -1,4 +1,4 @@
-"""help: print the help of the program, of a command or of a subcommand."""
+"""The `help` command, which prints the help of the program, of a command or of a subcommand."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""history and rollback: the generations of a topology, and a return to one."""
+"""The `history` and `rollback` commands, which list and restore the generations of a topology."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ COLUMNS = ("GENERATION", "WHEN", "KIND", "BY", "SUMMARY")
 
 MAX_LISTED = 50
 MAX_COUNTED = 1000
-"""The list of all topologies shows the last MAX_LISTED changes. The API returns at most MAX_COUNTED."""
+"""The maximum number of changes that the API returns. The table shows only the last MAX_LISTED changes."""
 
 NameArgument = Annotated[
     str,
@@ -86,7 +86,8 @@ def history(
         print_json(views)
     elif name is None:
         rows = (
-            (v.topology, str(v.generation), _when(v), v.kind, v.by, _summary(v)) for v in views[-MAX_LISTED:]
+            (view.topology, str(view.generation), _when(view), view.kind, view.by, _summary(view))
+            for view in views[-MAX_LISTED:]
         )
         print_table(("TOPOLOGY", *COLUMNS), rows)
         if len(views) > MAX_LISTED:
@@ -96,7 +97,10 @@ def history(
                 f"{changes} not shown; to see the full history of a topology, run: vswitchctl history NAME"
             )
     else:
-        print_table(COLUMNS, ((str(v.generation), _when(v), v.kind, v.by, _summary(v)) for v in views))
+        print_table(
+            COLUMNS,
+            ((str(view.generation), _when(view), view.kind, view.by, _summary(view)) for view in views),
+        )
 
 
 def rollback(
@@ -128,12 +132,12 @@ def rollback(
         operation = client.rollback(name, number, expected_generation=plan.generation)
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # Print the faults last, even if both streams go to one file.
+            sys.stdout.flush()  # Print the faults last, even if stdout and stderr go to the same file.
             print_faults(client, name)
 
 
 def _before(name: str, views: tuple[GenerationView, ...]) -> int:
-    """The latest generation with a document that is not the present one."""
+    """Return the number of the previous generation, skipping generations that destroyed the topology."""
     numbers = [view.generation for view in views if view.kind != "destroy" and not view.current]
     if not numbers:
         raise NotFound(
@@ -150,5 +154,5 @@ def _summary(view: GenerationView) -> str:
 
 
 def _when(view: GenerationView) -> str:
-    """In the terminal's time zone."""
+    """Format the time of a generation in the local time zone."""
     return f"{view.time.astimezone():%Y-%m-%d %H:%M:%S}" if view.time is not None else ""

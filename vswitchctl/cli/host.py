@@ -1,4 +1,4 @@
-"""host: forget a host that is gone."""
+"""The `host` commands, which list the hosts and delete the record of a host that no longer exists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Text of a plan's impact: reachability gained and lost, then connections, plugs and flows."""
+"""Format the impact of a plan: newly allowed and blocked traffic, closed connections, ports and flows."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
     )
     for line in view.lines:
         yield from _line(line)
-    for mark, ways in (("+", view.outside_gained), ("-", view.outside_lost)):
-        for text in first_lines([way.text for way in ways], MOST_WAYS, "NAT path"):
+    for mark, nat_paths in (("+", view.outside_gained), ("-", view.outside_lost)):
+        for text in first_lines([path.text for path in nat_paths], MOST_WAYS, "NAT path"):
             yield f"  {mark} {text}"
     if view.more:
         yield (
@@ -38,8 +38,8 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
             f"{_several(view.replugged)}"
         )
     for bridge in view.bridges:
-        where = f"{bridge.bridge}{f' of {bridge.host}' if bridge.host else ''}"
-        yield f"  the number of flows on bridge {where} goes from {bridge.before} to {bridge.after}"
+        label = f"{bridge.bridge}{f' of {bridge.host}' if bridge.host else ''}"
+        yield f"  the number of flows on bridge {label} goes from {bridge.before} to {bridge.after}"
     for acl in view.acls:
         yield (
             f"  the number of flows of ACL {acl.acl} on each bridge goes from {acl.before} to "
@@ -61,11 +61,11 @@ def _decided(reason: str, line: str | None) -> str:
 
 
 def _kinds(texts: Sequence[str]) -> list[str]:
-    """'tcp 80' where it is both versions of IP."""
+    """Merge the IPv4 and IPv6 variants of each kind of traffic into one name, such as 'tcp 80'."""
     names: dict[str, list[str]] = {}
     for text in texts:
         names.setdefault(text.partition(" (IPv")[0], []).append(text)
-    return [name if len(found) > 1 else found[0] for name, found in names.items()]
+    return [name if len(variants) > 1 else variants[0] for name, variants in names.items()]
 
 
 MOST_NAMES = 8

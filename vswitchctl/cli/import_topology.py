@@ -1,4 +1,4 @@
-"""import: write a topology file of what libvirt runs, or of a graph of another program."""
+"""The `import` commands, which create a topology file from libvirt's configuration or from a graph file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""version and schema: the installed version, and the JSON Schema of topology files."""
+"""The `version` and `schema` commands, which print the version and the JSON Schema of topology files."""
 
 from __future__ import annotations
 

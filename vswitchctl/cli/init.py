@@ -1,4 +1,4 @@
-"""init: write a commented topology file to start from."""
+"""The `init` command, which writes a commented topology file as a starting point."""
 
 from __future__ import annotations
 
@@ -186,7 +186,7 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
         with Client(daemon) as client:
             return {host.name: _ip_of(host.address) for host in client.hosts()}
     except VswitchctlError as error:
-        # It is normal that no daemon runs yet.
+        # Do not warn if the local daemon is not running, which is normal during the first setup.
         if not (isinstance(error, Unreachable) and isinstance(daemon, Path)):
             warning_line(f"cannot list the hosts of the cluster: {error.message}")
         return {}

@@ -1,4 +1,4 @@
-"""lab: emulate all hosts of a topology on this machine, and inject faults."""
+"""The `lab` commands, which emulate all hosts of a topology on one computer and inject faults."""
 
 from __future__ import annotations
 
@@ -77,8 +77,8 @@ def up(
     lab, report = Lab(name or document.topology.name), _progress()
 
     def planned(running: LabPlan | None) -> LabPlan:
-        made_from = str(file.resolve())
-        return plan_lab(document.topology, lab.name, made_from, libvirt=libvirt, running=running)
+        source_file = str(file.resolve())
+        return plan_lab(document.topology, lab.name, source_file, libvirt=libvirt, running=running)
 
     try:
         lab.up(planned, report)
@@ -106,7 +106,10 @@ def _require_root() -> None:
 
 
 def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report) -> None:
-    """Apply by the first host's daemon, which waits for all. Raises ApplyError."""
+    """Apply the topology through the first host's daemon, and wait until all hosts are in sync.
+
+    Raise ApplyError if the operation fails or times out.
+    """
     from vswitchctl.cli.common.client import Client
     from vswitchctl.lab.lab import API_SOCKET
     from vswitchctl.model.views.operations import OperationState
@@ -114,17 +117,17 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
     first = lab.plan.hosts[0]
     report(first.name, "apply")
     with Client(lab.machine(first).path(API_SOCKET)) as client:
-        done = client.apply(document, wait=timeout)
-    if done.state is not OperationState.DONE:
-        said = (
-            "; ".join(done.errors)
-            or f"topology '{done.topology}' is not in sync after {counted(timeout, 'second')}"
+        operation = client.apply(document, wait=timeout)
+    if operation.state is not OperationState.DONE:
+        message = (
+            "; ".join(operation.errors)
+            or f"topology '{operation.topology}' is not in sync after {counted(timeout, 'second')}"
         )
         raise ApplyError(
-            said,
+            message,
             (
                 f"to see the cause, run: vswitchctl lab exec {lab.name} {first.name} vswitchctl show "
-                f"topology {done.topology}"
+                f"topology {operation.topology}"
             ),
         )
 
@@ -133,10 +136,10 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
 def down(lab: LabArgument, json: JsonOption = False) -> None:
     """Stop and delete a lab, in whatever state it is."""
     _require_root()
-    found = _find(lab)
-    found.down()
+    selected_lab = _find(lab)
+    selected_lab.down()
     if json:
-        print_json({"removed": found.name})
+        print_json({"removed": selected_lab.name})
 
 
 @group.command(
@@ -150,7 +153,7 @@ def execute(
     ],
 ) -> None:
     """Run a command on a host of the lab, and exit with the command's exit code."""
-    # Options may be ended by `--`, as for other programs' `exec`; Click takes it for the command.
+    # The user may type `--` before the command. Click passes `--` on as the first word, so remove that word.
     raise typer.Exit(_run(lab, host, command[1:] if command[0] == "--" else command, {}))
 
 
@@ -207,23 +210,23 @@ def status(
 
 
 def _find(name: str) -> Lab:
-    """By its name, or by the file that it was made from."""
+    """Find a lab by its name or by the topology file from which the lab was started."""
     from vswitchctl.lab.lab import labs
 
-    there = labs()
-    for lab in there:
+    all_labs = labs()
+    for lab in all_labs:
         if lab.name == name:
             return lab
     file = str(Path(name).resolve())
-    made = [lab for lab in there if lab.file == file]
-    if len(made) == 1:
-        return made[0]
-    if made:
+    matches = [lab for lab in all_labs if lab.file == file]
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
         raise UserError(
             f"several labs were started from the file {name}",
-            f"give the name of one lab: {', '.join(lab.name for lab in made)}",
+            f"give the name of one lab: {', '.join(lab.name for lab in matches)}",
         )
-    names = ", ".join(lab.name for lab in there)
+    names = ", ".join(lab.name for lab in all_labs)
     raise NotFound(
         f"there is no lab '{name}'",
         f"choose from {names}" if names else "to start a lab, run: vswitchctl lab up FILE",
@@ -283,10 +286,10 @@ def fail(
             ),
             "see vswitchctl lab fail --help",
         )
-    found = _find(lab)
-    found.fail(LabFault(kind=what, hosts=(host,) if other is None else (host, other)))
+    selected_lab = _find(lab)
+    selected_lab.fail(LabFault(kind=what, hosts=(host,) if other is None else (host, other)))
     if json:
-        _print([found], json)
+        _print([selected_lab], json)
 
 
 @group.command()
@@ -297,9 +300,9 @@ def heal(lab: LabArgument, json: JsonOption = False) -> None:
     hosts and daemons keep their stored state.
     """
     _require_root()
-    found = _find(lab)
-    found.heal(_progress())
-    _print([found], json)
+    selected_lab = _find(lab)
+    selected_lab.heal(_progress())
+    _print([selected_lab], json)
 
 
 def _print(labs: list[Lab], json: bool) -> None:
@@ -316,14 +319,14 @@ def _rows(view: LabView) -> Iterator[tuple[str, ...]]:
     if view.unknown:
         yield (view.name, *("-" for _ in COLUMNS[1:-1]), view.unknown)
     for host in view.hosts:
-        runs = (
+        pids = (
             "-" if pid is None else str(pid)
             for pid in (host.pid, host.daemon, host.ovs, host.db, host.libvirt)
         )
         faults = ", ".join(_words(fault, host.name) for fault in view.faults if host.name in fault.hosts)
-        yield view.name, host.name, *runs, host.address, faults
+        yield view.name, host.name, *pids, host.address, faults
 
 
 def _words(fault: LabFault, host: str) -> str:
-    others = [name for name in fault.hosts if name != host]
-    return f"{fault.kind} to {others[0]}" if others else fault.kind
+    peers = [name for name in fault.hosts if name != host]
+    return f"{fault.kind} to {peers[0]}" if peers else fault.kind

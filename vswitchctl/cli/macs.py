@@ -1,4 +1,4 @@
-"""macs: the MAC table (FDB) of the switches: declared, learned, or refused by port security."""
+"""The `macs` command, which lists the declared, learned and refused addresses in the MAC table (FDB)."""
 
 from __future__ import annotations
 
@@ -57,10 +57,10 @@ def macs(
         COLUMNS,
         (
             (
-                v.network, v.mac, v.kind, v.bridge or "(every)", v.port,
-                "" if v.age is None else f"{v.age:.0f} s", " ".join(v.ip),
+                view.network, view.mac, view.kind, view.bridge or "(every)", view.port,
+                "" if view.age is None else f"{view.age:.0f} s", " ".join(view.ip),
             )
-            for v in views
+            for view in views
         ),
         views,
     )  # fmt: skip

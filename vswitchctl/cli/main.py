@@ -1,4 +1,4 @@
-"""The command line: `vswitchctl`. Commands import what they need when they run, so that it starts fast."""
+"""The entry point of `vswitchctl`. To keep the start fast, each command imports its modules when it runs."""
 
 from __future__ import annotations
 
@@ -18,13 +18,16 @@ from vswitchctl.cli.common.context import Invocation, invocation
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 
 INTERRUPTED = 130
-"""128 + SIGINT, as sh(1) reports it."""
+"""The exit code after Ctrl-C. The value is 128 + SIGINT, which is the convention of sh(1)."""
 
 GC_THRESHOLD = 200_000
-"""Most objects come from imports and never become garbage, so frequent collections waste time."""
+"""The number of allocations between garbage collections.
+
+Most objects come from imports and never become garbage, so frequent collections would waste time.
+"""
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
-"""ClickException: newer Typer carries its own copy of click, and exports only the leaves of its tree."""
+"""The class ClickException. Newer Typer versions bundle Click and export only subclasses of this class."""
 
 app = typer.Typer(
     name="vswitchctl",
@@ -35,7 +38,8 @@ app = typer.Typer(
         "checkout."
     ),
     no_args_is_help=False,
-    add_completion=False,  # `vswitchctl completion` handles colons in names
+    # `vswitchctl completion` replaces Typer's completion options, to support colons in names.
+    add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,
     context_settings={"help_option_names": ["-h", "--help"]},
@@ -102,20 +106,20 @@ def options(
 
 
 def main() -> None:
-    """Run one command; exits with its code."""
+    """Run the command in `sys.argv`, and exit with the command's exit code."""
     gc.set_threshold(GC_THRESHOLD)
     for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, TextIOWrapper):  # None where it is closed
-            # Topology files are UTF-8 in any locale, and an ASCII one cannot show their texts at all.
+        if isinstance(stream, TextIOWrapper):  # A closed standard stream is None.
+            # Always write UTF-8, because an ASCII locale cannot encode all texts of a topology file.
             stream.reconfigure(encoding="utf-8", errors=stream.errors)
     code = run(sys.argv[1:])
-    # The process ends: no need for the interpreter to search all that it has for garbage, twice.
+    # Freezing saves time, because the interpreter would otherwise scan all objects for garbage twice at exit.
     gc.freeze()
     sys.exit(code)
 
 
 def run(arguments: list[str]) -> int:
-    """Run one command and return its exit code. A user error is one line on standard error."""
+    """Run one command and return its exit code. Print a user error as one line on standard error."""
     state = Invocation()
     if completion.VARIABLE in os.environ:
         completion.prepare()
@@ -150,7 +154,7 @@ def _report(error: VswitchctlError, state: Invocation) -> int:
 
 
 def _name_missing(state: Invocation) -> None:
-    """Warn of hosts that are missing in a partial result."""
+    """Print a warning for each host whose data is missing from the result."""
     from vswitchctl.cli.common.output import warning_line
 
     for name, reason in state.missing.items():
@@ -159,7 +163,10 @@ def _name_missing(state: Invocation) -> None:
 
 
 def _reader_gone() -> int:
-    """The reader of the pipe left, as `head` does: keep the interpreter from flushing into it at exit."""
+    """Handle a pipe that its reader (such as `head`) has closed, and return the exit code.
+
+    Standard output is redirected to /dev/null, so that the interpreter's final flush does not fail.
+    """
     null = os.open(os.devnull, os.O_WRONLY)
     os.dup2(null, sys.stdout.fileno())
     return 1
@@ -171,8 +178,8 @@ def _usage(error: Any) -> str:
 
 
 def _os_error(error: OSError) -> str:
-    where = f"{error.filename}: " if error.filename else ""
-    return f"{where}{error.strerror or error}"
+    prefix = f"{error.filename}: " if error.filename else ""
+    return f"{prefix}{error.strerror or error}"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""meters: OpenFlow meters (rate limits) with their counters, and QoS queues of ports."""
+"""The `meters` command, which lists the OpenFlow meters (rate limits) or QoS queues with their counters."""
 
 from __future__ import annotations
 

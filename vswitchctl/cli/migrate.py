@@ -1,4 +1,4 @@
-"""migrate: live or cold migration of a guest, with its network; evacuate: of all guests of a host."""
+"""The `migrate` and `evacuate` commands, which migrate one VM or all VMs of a host."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ MIB = 2**20
 
 
 class LeftBehind(StrEnum):
-    """`model.views.vms.Belonging`, which takes too long to import for the help."""
+    """The kinds of resources that `--leave` allows to stay on the source host.
+
+    The values repeat `model.views.vms.Belonging`, because importing that module would slow down `--help`.
+    """
 
     TPM = "tpm"
     NVRAM = "nvram"
@@ -134,25 +137,25 @@ def migrate(
     request = MigrationRequest(
         to=to, uri=uri, transfer=transfer, tunnelled=tunnelled, tls=tls,
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
-        leave=tuple(one.value for one in leave or ()),
+        leave=tuple(resource.value for resource in leave or ()),
     )  # fmt: skip
-    with context.client(ctx) as client, context.client(ctx) as other, _bars() as bars:
+    with context.client(ctx) as client, context.client(ctx) as abort_client, _bars() as bars:
         bar = bars.add_task(domain, total=None, said="")
-        with ended_by_interrupt(lambda: other.send("DELETE", f"/vms/{quote_name(domain)}/migration")):
-            for last in client.migrate(domain, request):
-                _show(bars, bar, last)
+        with ended_by_interrupt(lambda: abort_client.send("DELETE", f"/vms/{quote_name(domain)}/migration")):
+            for progress in client.migrate(domain, request):
+                _show(bars, bar, progress)
     if json:
-        print_json(last)
-    elif last.total:
-        print_text(f"{domain} now runs on host {to}; the migration took {_duration(last)}")
+        print_json(progress)
+    elif progress.total:
+        print_text(f"{domain} now runs on host {to}; the migration took {_duration(progress)}")
     else:
         print_text(f"{domain} is now on host {to}")
-    for note in () if json else last.notes:
+    for note in () if json else progress.notes:
         print_text(note)
-    if last.record is not None and not json:
+    if progress.record is not None and not json:
         from vswitchctl.cli.migrations import along
 
-        print_text(along(last.record))
+        print_text(along(progress.record))
 
 
 def evacuate(
@@ -199,24 +202,27 @@ def evacuate(
     request = EvacuationRequest(
         to=tuple(to or ()), parallel=parallel, tunnelled=tunnelled, tls=tls,
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
-        leave=tuple(one.value for one in leave or ()),
+        leave=tuple(resource.value for resource in leave or ()),
     )  # fmt: skip
-    last: dict[str, EvacuationProgress] = {}
-    with context.client(ctx, host) as client, context.client(ctx, host) as other, _bars() as bars:
+    results: dict[str, EvacuationProgress] = {}
+    with context.client(ctx, host) as client, context.client(ctx, host) as abort_client, _bars() as bars:
         tasks: dict[str, TaskID] = {}
-        with ended_by_interrupt(lambda: other.send("DELETE", "/evacuation")):
+        with ended_by_interrupt(lambda: abort_client.send("DELETE", "/evacuation")):
             for step in client.evacuate(request):
-                last[step.guest] = step
+                results[step.guest] = step
                 if step.guest not in tasks:
                     tasks[step.guest] = bars.add_task(step.guest, total=None, said="")
                 _show(bars, tasks[step.guest], step)
     if json:
-        print_json(tuple(last.values()))
-    elif last:
-        print_table(("VM", "TO", "RESULT"), ((one.guest, one.to, _result(one)) for one in last.values()))
+        print_json(tuple(results.values()))
+    elif results:
+        print_table(
+            ("VM", "TO", "RESULT"),
+            ((result.guest, result.to, _result(result)) for result in results.values()),
+        )
     else:
         print_text(f"host {host} has no VMs")
-    if any(one.phase != "done" for one in last.values()):
+    if any(result.phase != "done" for result in results.values()):
         raise typer.Exit(1)
 
 
@@ -231,7 +237,7 @@ def _duration(last: MigrationProgress) -> str:
 
 
 def _bars() -> Progress:
-    """A row for each guest: how much of its memory is there, and what goes on."""
+    """Create a progress display that shows the migration phase and the copied memory of each VM."""
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
     terminal = console(err=True)
@@ -246,10 +252,10 @@ def _bars() -> Progress:
 
 def _show(bars: Progress, bar: TaskID, step: MigrationProgress) -> None:
     copied = (step.total - step.remaining) / MIB
-    said = f"{step.phase}, memory copied: {copied:.0f} of {step.total / MIB:.0f} MiB"
+    label = f"{step.phase}, memory copied: {copied:.0f} of {step.total / MIB:.0f} MiB"
     if step.downtime_ms is not None:
-        said += f", {step.downtime_ms} ms downtime"
+        label += f", {step.downtime_ms} ms downtime"
     bars.update(
         bar, completed=step.total - step.remaining, total=step.total or None,
-        said=said if step.total else step.phase,
+        said=label if step.total else step.phase,
     )  # fmt: skip

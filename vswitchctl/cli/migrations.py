@@ -1,4 +1,4 @@
-"""migrations: history of migrations: time of each step, downtime, transferred connections."""
+"""The `migrations` command, which shows past migrations: steps, downtime and transferred connections."""
 
 from __future__ import annotations
 
@@ -34,10 +34,13 @@ STEP_LABELS = {
     "source-cleared": "source host cleaned up",
     "connections-renewed": "connections refreshed",
 }
-"""The displayed label for each value of `Step`. The JSON output has the values."""
+"""Maps each migration step to its label in the table. The JSON output uses the keys instead."""
 
 BAR = 28
-"""The width in characters that stands for the time until the VM ran. The table must fit in 80 columns."""
+"""The width of the timeline in characters, chosen so that the table fits in 80 columns.
+
+The full width represents the time until the VM ran on the destination host.
+"""
 
 
 def migrations(
@@ -66,7 +69,9 @@ def migrations(
     with context.client(ctx) as client:
         if migration is None:
             history = client.list("/migrations", MigrationView, topology=topology)
-            views = tuple(one for one in reversed(history) if domain in (None, one.domain, _vm_name(one)))
+            views = tuple(
+                record for record in reversed(history) if domain in (None, record.domain, _vm_name(record))
+            )
         else:
             view = client.one("GET", f"/migrations/{quote_name(migration)}", MigrationView)
     if json:
@@ -78,7 +83,11 @@ def migrations(
 
 
 def _vm_name(view: MigrationView) -> str:
-    """Return the name of the VM's node if the record has only a UUID, as for a VM that joined by name."""
+    """Return the VM's name.
+
+    If the record has only a UUID, return the name of the VM's node. This case occurs for a VM that joined a
+    network through libvirt.
+    """
     return view.entity.removeprefix("nodes/") if UUID.fullmatch(view.domain) else view.domain
 
 
@@ -91,8 +100,8 @@ def _row(view: MigrationView) -> Sequence[str]:
 
 
 def _print_steps(view: MigrationView) -> None:
-    way = f"migration of {_vm_name(view)} from {view.from_host} to {view.to_host}, started {_when(view)}"
-    print_text(f"{way}: {_words(view.outcome)}{view.reason and f' ({view.reason})'}")
+    title = f"migration of {_vm_name(view)} from {view.from_host} to {view.to_host}, started {_when(view)}"
+    print_text(f"{title}: {_words(view.outcome)}{view.reason and f' ({view.reason})'}")
     print_text("")
     print_table(STEP_COLUMNS, _steps(view))
     print_text("")
@@ -109,13 +118,13 @@ def _print_steps(view: MigrationView) -> None:
 
 
 def _steps(view: MigrationView) -> Iterator[Sequence[str]]:
-    """Each with a bar from the step before it to its own time."""
-    phase, before = "", 0
-    for one in view.steps:
-        start, end = (min(BAR, round(BAR * ms / max(1, view.took_ms))) for ms in (before, one.at_ms))
+    """Yield a table row for each migration step, with a bar that shows the time since the previous step."""
+    phase, previous_ms = "", 0
+    for step in view.steps:
+        start, end = (min(BAR, round(BAR * ms / max(1, view.took_ms))) for ms in (previous_ms, step.at_ms))
         bar = " " * start + "━" * (end - start)
-        yield "" if one.phase == phase else one.phase, STEP_LABELS[one.step], _duration(one.at_ms), bar
-        phase, before = one.phase, one.at_ms
+        yield "" if step.phase == phase else step.phase, STEP_LABELS[step.step], _duration(step.at_ms), bar
+        phase, previous_ms = step.phase, step.at_ms
 
 
 def along(view: MigrationView) -> str:
@@ -124,8 +133,8 @@ def along(view: MigrationView) -> str:
     transferred = f"{count} transferred to the destination host"
     if not view.left:
         return transferred
-    why = "; ".join(f"{number} {reason}" for reason, number in sorted(view.left.items()))
-    left = f"Connections that were not transferred: {sum(view.left.values())} ({why})"
+    reasons = "; ".join(f"{number} {reason}" for reason, number in sorted(view.left.items()))
+    left = f"Connections that were not transferred: {sum(view.left.values())} ({reasons})"
     return f"{transferred}. {left}"
 
 
@@ -138,5 +147,5 @@ def _duration(ms: int) -> str:
 
 
 def _when(view: MigrationView) -> str:
-    """In the terminal's time zone."""
+    """Format the start time of a migration in the local time zone."""
     return f"{view.began.astimezone():%Y-%m-%d %H:%M:%S}"

@@ -1,4 +1,4 @@
-"""node: show, add, change or remove one namespace or virtual machine of a running topology."""
+"""The `node` commands, which show, add, change or remove one namespace or VM of an applied topology."""
 
 from __future__ import annotations
 
@@ -68,13 +68,13 @@ def show(
     import yaml
 
     with context.client(ctx) as client:
-        found = client.node(topology, name)
+        reply = client.node(topology, name)
     if json:
-        print_json(found)
+        print_json(reply)
     else:
-        whole = {"nodes": {name: found["node"]}, "links": found.get("links", [])}
-        print_document(yaml.safe_dump(whole, sort_keys=False, default_flow_style=None).rstrip())
-        for interface, addresses in found.get("addresses", {}).items():
+        document = {"nodes": {name: reply["node"]}, "links": reply.get("links", [])}
+        print_document(yaml.safe_dump(document, sort_keys=False, default_flow_style=None).rstrip())
+        for interface, addresses in reply.get("addresses", {}).items():
             print_text(f"# {interface}: {', '.join(addresses)}")
 
 

@@ -1,4 +1,4 @@
-"""pki: the certificate authority (CA) and TLS certificates of hosts: issue, rotate, show."""
+"""The `pki` commands, which manage the certificate authority (CA) and the TLS certificates of the hosts."""
 
 from __future__ import annotations
 
@@ -184,15 +184,15 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
         )
     print_table(COLUMNS, (_row(fact, days_left(fact, now)) for fact in facts))
     for fact in facts:
-        for _, found, remedy in faults(fact, now):
-            warning_line(f"{fact.path} {found}; {remedy}")
+        for _, problem, remedy in faults(fact, now):
+            warning_line(f"{fact.path} {problem}; {remedy}")
 
 
 def _check_free(target: Path) -> None:
-    """That no other host's key would be overwritten."""
-    taken = target if target.suffix == ".tar" else target / "host.key"
-    if target != STDOUT and taken.exists():
-        raise Conflict(f"the file {taken} already exists", "give another file or directory with --output")
+    """Raise Conflict if writing to `target` would overwrite an existing archive or host key."""
+    key_file = target if target.suffix == ".tar" else target / "host.key"
+    if target != STDOUT and key_file.exists():
+        raise Conflict(f"the file {key_file} already exists", "give another file or directory with --output")
 
 
 def _hand_over(issued: Issued, target: Path) -> None:

@@ -1,4 +1,4 @@
-"""plan: dry run of an apply; and the text of a plan."""
+"""The `plan` command, which shows what `apply` would change, and the functions that print a plan."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
 
 CHANGES = 2
-"""Exit code of a plan with changes, as `terraform plan -detailed-exitcode` has it."""
+"""The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
 
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
-"""Objects of these kinds lead to systems that the summary of the impact does not know."""
+"""The kinds of objects that connect to external systems, whose traffic the impact summary does not cover."""
 
 VerboseOption = Annotated[
     bool,
@@ -76,7 +76,7 @@ def plan(
 
 
 def declared_part(view: PlanView) -> DeclaredPlan | None:
-    """Return the declared changes of a plan, or None if the daemon is of an older release."""
+    """Return the plan's changes to topology objects, or None if the daemon is too old to report them."""
     return getattr(view, "declared", None)
 
 
@@ -95,7 +95,7 @@ def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, docum
 
 
 def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False, document: object = None) -> None:
-    """Print the declared changes, the devices if `verbose` is set, the consequences, and the counts."""
+    """Print a plan's changes, their consequences and the totals. With `verbose`, also print the devices."""
     _print_styled(terminal, _declared_lines(view, verbose))
     if verbose or declared_part(view) is None:
         _print_devices(terminal, view.changes)
@@ -106,7 +106,7 @@ def _print_styled(terminal: Console, lines: Iterable[Line]) -> None:
     from rich.text import Text
 
     for line in lines:
-        # Rich would delete some control characters before the console could escape them.
+        # Escape the text first, because Rich would delete some control characters instead of showing them.
         terminal.print(Text.assemble(*((escape_line(text), style) for text, style in line)), soft_wrap=True)
 
 
@@ -122,8 +122,8 @@ def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
         table.add_column(overflow="fold")
         for change in (change for change in changes if change.kind == kind):
             mark, style = MARKS[change.action]
-            what = Text.assemble((change.name, style), (f" on {change.host}" if change.host else "", "dim"))
-            table.add_row(Text(f"  {mark}", style=style), what, _why(change))
+            label = Text.assemble((change.name, style), (f" on {change.host}" if change.host else "", "dim"))
+            table.add_row(Text(f"  {mark}", style=style), label, _why(change))
         terminal.print(Text(kind, style="bold"))
         terminal.print(table)
 
@@ -164,7 +164,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    # A daemon of an older release does not send this field.
+    # Older releases of the daemon do not send `unmatched_vms`.
     yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
@@ -172,11 +172,11 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
 
 def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = ()) -> Iterator[Line]:
     for count in view.flows:
-        where = f"on {count.bridge}{f' of {count.host}' if count.host else ''}: "
-        yield [("flows ", "bold"), (where, ""), *_flow_counts(count)]
-    for end, addresses in view.addresses.items():
-        if end not in named_elsewhere:
-            yield [("address ", "bold"), (f"of {end}: {', '.join(addresses)}", "")]
+        location = f"on {count.bridge}{f' of {count.host}' if count.host else ''}: "
+        yield [("flows ", "bold"), (location, ""), *_flow_counts(count)]
+    for interface, addresses in view.addresses.items():
+        if interface not in named_elsewhere:
+            yield [("address ", "bold"), (f"of {interface}: {', '.join(addresses)}", "")]
 
 
 def _warning_lines(view: PlanView, document: object) -> Iterator[Line]:
@@ -190,7 +190,8 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
     counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hints = [] if verbose else ["Add --verbose for details."]
-    # The cookie of a flow has the position of its route or NAT entry, so a new order also changes flows.
+    # Reordering routes or NAT entries also changes flows, because a flow's cookie encodes the entry's
+    # position.
     if _device_actions(view):
         cause = "A host has drifted from the topology."
     else:

@@ -1,6 +1,7 @@
-"""The text of a plan in the terms of the topology file.
+"""Format a plan as changes to the objects of the topology file.
 
-An apply prints this text without loading pydantic, so the functions read only the JSON fields of the views.
+The `apply` command prints this text without importing pydantic, so the functions may read only the JSON
+fields of the daemon's reply.
 """
 
 from __future__ import annotations
@@ -27,10 +28,10 @@ Line = list[tuple[str, str]]
 MARKS: Final = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-", "red")}
 
 MAX_LINES: Final = 20
-"""Without --verbose, each list has at most this many lines. An example is the list of added namespaces."""
+"""The maximum number of lines in each list of a plan, such as the added namespaces, without --verbose."""
 
 MAX_VALUE_LENGTH: Final = 240
-"""The length at which a value of an added or removed object is cut without --verbose."""
+"""The maximum number of characters shown for a value of an added or removed object, without --verbose."""
 
 NOT_SET: Final = "(not set)"
 
@@ -60,7 +61,7 @@ def change_text(change: DeclaredChange) -> str:
 
 
 def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterator[Line]:
-    """Yield a line for each interface that gets other addresses."""
+    """Yield a line for each interface whose addresses change."""
     for change in changes if verbose else islice(changes, MAX_LINES):
         old, new = (", ".join(addresses) or "none" for addresses in (change.old, change.new))
         values = f"{old} -> {new}"
@@ -78,7 +79,7 @@ def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterato
 
 
 def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> Iterator[Line]:
-    """Yield the summary of the impact. `changes` is None if the daemon has not computed it."""
+    """Yield the summary of a plan's impact on traffic. `changes` is None if the impact was not computed."""
     heading = ("Impact on traffic:", "bold")
     if changes is None:
         yield [
@@ -101,11 +102,11 @@ def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> 
         ]
     )
     for gained, word, style in ((False, "lost", "red"), (True, "gained", "green")):
-        chosen = [change for change in changes if change.gained == gained]
-        for change in chosen if verbose else chosen[:MAX_LINES]:
+        selected = [change for change in changes if change.gained == gained]
+        for change in selected if verbose else selected[:MAX_LINES]:
             yield [(f"  {word:6} ", style), (_traffic_text(change), "")]
-        if not verbose and len(chosen) > MAX_LINES:
-            yield [(f"  {word:6} ", style), (f"{_more(len(chosen) - MAX_LINES, 'line')}; {_HINT}", "")]
+        if not verbose and len(selected) > MAX_LINES:
+            yield [(f"  {word:6} ", style), (f"{_more(len(selected) - MAX_LINES, 'line')}; {_HINT}", "")]
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:

@@ -34,7 +34,7 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
 
 def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
     topology = getattr(document, "topology", None)
-    if topology is None:  # The daemon has read the file, or there is no file.
+    if topology is None:  # Either the daemon parsed the file, or the plan does not come from a file.
         return view.findings
     from vswitchctl.topology.validate import validate_submitted
 
@@ -44,8 +44,8 @@ def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
 def _is_among(text: str, printed: Sequence[str]) -> bool:
     """Return whether a warning has already been printed.
 
-    The comparison ignores the path in the warning, because short forms give a file different paths than its
-    expanded topology.
+    The comparison ignores the key path at the start of the warning. That path can differ between the file and
+    the topology that results from expanding the file's shorthand.
     """
     message = text.partition(": ")[2] or text
     return any(warning.endswith(message) for warning in printed)

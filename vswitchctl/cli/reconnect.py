@@ -1,4 +1,4 @@
-"""Back-off for commands that follow the daemon, and go on after it was restarted."""
+"""Exponential backoff for long-running commands that reconnect after a restart of the daemon."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from vswitchctl.errors import RetryableError
 
 FIRST_BACKOFF: Final = 0.25
 MAX_BACKOFF: Final = 5.0
-"""Seconds between two attempts."""
+"""The maximum number of seconds between two connection attempts."""
 
 
 class Reconnect:
-    """Reports once that the daemon is away, and once that it is back."""
+    """The backoff state of a connection. A note is printed when the daemon is lost and when it returns."""
 
     def __init__(self) -> None:
         self._reached = False
         self._backoff = 0.0
 
     def reached(self) -> None:
-        """The daemon answers."""
+        """Record that the daemon has replied, and reset the backoff."""
         if self._backoff:
             note_line("the daemon is reachable again")
         self._reached, self._backoff = True, 0.0
 
     def lost(self, error: RetryableError) -> None:
-        """Wait before the next attempt. Raises the error where the daemon never answered."""
+        """Wait before the next connection attempt. Raise `error` if the daemon has never replied."""
         if not self._reached:
             raise error
         if not self._backoff:

@@ -1,4 +1,4 @@
-"""status: show on one screen whether everything in the site is all right."""
+"""The `status` command, which summarizes the health of all hosts and networks on one screen."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 MAX_PROBLEMS: Final = 8
 MAX_LISTED: Final = 3
-"""These two limits keep the output on one screen. With --json, nothing is omitted."""
+"""The maximum number of items in each list, so that the output fits on one screen. --json omits nothing."""
 
 LABELS: Final = {
     "host": "Hosts",

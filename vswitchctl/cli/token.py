@@ -1,4 +1,4 @@
-"""token: API tokens for the daemon's TCP port: create, list, revoke."""
+"""The `token` commands, which create, list and revoke the API tokens for the daemon's TCP port."""
 
 from __future__ import annotations
 
@@ -87,26 +87,26 @@ def create(
 
     lifetime = None if expires is None else _seconds(expires)
     try:
-        wanted = NewToken(role=Role(role), tenant=tenant, name=name, lifetime=lifetime)
+        request = NewToken(role=Role(role), tenant=tenant, name=name, lifetime=lifetime)
     except ValidationError as error:
         raise UserError(error.errors()[0]["msg"].removeprefix("Value error, ")) from error
     if output is not None and output.exists():
         raise UserError(f"the file {output} already exists", "choose another file")
     with context.client(ctx) as client:
-        made = client.one("POST", "/tokens", CreatedToken, wanted)
+        token = client.one("POST", "/tokens", CreatedToken, request)
         if output is not None:
-            _keep(client, made, output)
+            _keep(client, token, output)
     if json:
-        # What went into the file need not stand in a terminal's memory as well.
-        print_json(made.model_dump(mode="json", exclude={"secret"} if output is not None else None))
+        # If the secret was written to a file, keep the secret out of the terminal's scrollback.
+        print_json(token.model_dump(mode="json", exclude={"secret"} if output is not None else None))
     elif output is None:
-        print_text(made.secret)
+        print_text(token.secret)
         note_line(
-            f"you cannot display the secret of the {made.role} token '{made.name}' again; store the "
+            f"you cannot display the secret of the {token.role} token '{token.name}' again; store the "
             "secret in a file with mode 0600"
         )
     else:
-        print_text(f"{output}: token {made.name} ({made.role})")
+        print_text(f"{output}: token {token.name} ({token.role})")
 
 
 @group.command("list")
@@ -145,7 +145,7 @@ def revoke(
 
 
 def _keep(client: Client, made: CreatedToken, output: Path) -> None:
-    """Write the token to the file, or revoke it where that fails."""
+    """Write a new token to a file. If the write fails, revoke the token and raise UserError."""
     from vswitchctl.pki.private_file import write_private
 
     try:
@@ -168,11 +168,11 @@ def _row(token: TokenView) -> tuple[str, ...]:
 
 
 def _seconds(text: str) -> int:
-    """'30d' -> 2592000. Raises UserError."""
+    """Convert a lifetime such as '30d' to seconds. Raise UserError if the lifetime is invalid."""
     from vswitchctl.model.views.tokens import LIFETIME_MAX
 
-    found = re.fullmatch(r"([1-9][0-9]{0,8})([smhdw])", text)
-    seconds = int(found[1]) * UNITS[found[2]] if found is not None else 0
+    match = re.fullmatch(r"([1-9][0-9]{0,8})([smhdw])", text)
+    seconds = int(match[1]) * UNITS[match[2]] if match is not None else 0
     if not 0 < seconds <= LIFETIME_MAX:
         raise UserError(
             f"--expires: '{text}' is not a valid lifetime of at most {LIFETIME_MAX // 86400} days",

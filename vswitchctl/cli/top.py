@@ -1,4 +1,4 @@
-"""top: live traffic rates, the busiest first (top talkers)."""
+"""The `top` command, which shows live traffic rates with the highest rate first."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def _readings(client: Client, by: TopBy, sort: Sort, interval: float) -> Iterato
 
 
 def ordered(views: Sequence[TopView], sort: Sort) -> tuple[TopView, ...]:
-    """Busiest first; names decide between equals."""
+    """Sort the rows by the selected counter, highest first. Rows with equal counters are sorted by name."""
     keys: dict[Sort, Callable[[TopView], int]] = {
         Sort.BITS: lambda view: -view.rx_bytes - view.tx_bytes,
         Sort.PACKETS: lambda view: -view.rx_packets - view.tx_packets,
@@ -132,10 +132,10 @@ def _live(readings: Iterator[tuple[TopView, ...]], by: By) -> None:
     terminal = console()
     with Live(console=terminal, screen=True, auto_refresh=False) as live:
         for views in readings:
-            room = max(1, terminal.height - 2)
-            table = _table(views[:room], by)
-            if len(views) > room:
-                table.caption = f"{room:,} of {len(views):,} rows are shown; --once lists all rows"
+            max_rows = max(1, terminal.height - 2)
+            table = _table(views[:max_rows], by)
+            if len(views) > max_rows:
+                table.caption = f"{max_rows:,} of {len(views):,} rows are shown; --once lists all rows"
                 table.caption_justify = "left"
             live.update(table, refresh=True)
 
@@ -170,7 +170,7 @@ def row(view: TopView, by: By) -> tuple[str, ...]:
 
 
 def number(value: float) -> str:
-    """'0', '9.5', '950', '1.2k', '3.4M', '5.6G'."""
+    """Format a rate with a metric prefix, such as '9.5', '950', '1.2k' or '3.4M'."""
     for unit in ("", "k", "M", "G"):
         if value < 999.5:
             return f"{value:.1f}{unit}" if 0 < value < 9.95 else f"{value:.0f}{unit}"

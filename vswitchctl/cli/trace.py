@@ -1,4 +1,4 @@
-"""The command `trace`, which shows the path of a packet and its reply, and the rule that decides."""
+"""The `trace` command, which shows a packet's path and the rule that allows or drops the packet."""
 
 from __future__ import annotations
 
@@ -207,23 +207,23 @@ def trace(
 def _asked(
     tcp: int | None, udp: int | None, sctp: int | None, icmp: bool, frame: bool
 ) -> tuple[Protocol, int | None]:
-    """The protocol of the packet and the port that it goes to. Raises UserError where there are two."""
+    """Return the protocol and destination port. Raise UserError if the options select several protocols."""
     ports: tuple[tuple[Protocol, int | None], ...] = (("tcp", tcp), ("udp", udp), ("sctp", sctp))
-    asked: list[tuple[Protocol, int | None]] = [(name, port) for name, port in ports if port is not None]
-    asked += [("icmp", None)] if icmp else []
-    asked += [("any", None)] if frame else []
-    if len(asked) > 1:
+    selected: list[tuple[Protocol, int | None]] = [(name, port) for name, port in ports if port is not None]
+    selected += [("icmp", None)] if icmp else []
+    selected += [("any", None)] if frame else []
+    if len(selected) > 1:
         raise UserError(
             "the options select more than one protocol for the packet",
             "give only one of --tcp, --udp, --sctp, --icmp and --any",
         )
-    return asked[0] if asked else ("icmp", None)
+    return selected[0] if selected else ("icmp", None)
 
 
 OF_ONE_PACKET = (
     "tcp", "udp", "sctp", "icmp", "frame", "version", "size", "established", "ct_state", "connection",
 )  # fmt: skip
-"""Parameters that say what a packet is, which --live looks for by its headers."""
+"""The options that describe a single packet to trace, and therefore cannot be combined with --live."""
 
 
 def _live_query(ctx: typer.Context, source: str | None, to: str | None, packet: str) -> LiveQuery:

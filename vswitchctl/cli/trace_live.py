@@ -1,4 +1,4 @@
-"""trace --live: packets that the switch drops now, a line each or a table that goes on."""
+"""The `trace --live` command, which shows packets as the switch drops them, as lines or as a live table."""
 
 from __future__ import annotations
 
@@ -18,12 +18,15 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
 BLOCKED = 2
-"""Exit code where a packet does not arrive, or its answer does not."""
+"""The exit code of `trace` if a packet or its reply is dropped."""
 
 COLUMNS = ("PACKETS", "PER SECOND", "FROM", "PACKET", "TABLE", "VERDICT")
 
 MOST_ROWS = 100
-"""Kinds of packets that the table keeps; those that were dropped last."""
+"""The maximum number of rows in the live table.
+
+The table keeps the most recently dropped kinds of packets.
+"""
 
 
 def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) -> None:
@@ -34,28 +37,28 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
     from vswitchctl.model.views.trace import DroppedPacket
 
     with context.client(ctx, host) as client:
-        found = client.stream("GET", "/trace/live", DroppedPacket, **query.model_dump())
+        drops = client.stream("GET", "/trace/live", DroppedPacket, **query.model_dump())
         if json:
-            seen = _print_documents(found)
+            drop_count = _print_documents(drops)
         else:
-            seen = _print_rows(found) if console().is_terminal else _print_lines(found)
-    if seen:
+            drop_count = _print_rows(drops) if console().is_terminal else _print_lines(drops)
+    if drop_count:
         raise typer.Exit(BLOCKED)
     if not json:
         print_text(f"no packets were dropped in {counted(query.timeout, 'second')}")
 
 
 def _print_documents(found: Iterator[DroppedPacket]) -> int:
-    seen = 0
-    for seen, view in enumerate(found, 1):  # noqa: B007
+    count = 0
+    for count, view in enumerate(found, 1):  # noqa: B007
         print_text(view.model_dump_json())
         sys.stdout.flush()
-    return seen
+    return count
 
 
 def _print_lines(found: Iterator[DroppedPacket]) -> int:
-    seen = 0
-    for seen, view in enumerate(found, 1):  # noqa: B007
+    count = 0
+    for count, view in enumerate(found, 1):  # noqa: B007
         print_text(view.sentence)
         bridge = view.bridge + _on_host(view)
         print_text(
@@ -64,7 +67,7 @@ def _print_lines(found: Iterator[DroppedPacket]) -> int:
         )
         print_text(f"  {_counted(view)}")
         sys.stdout.flush()
-    return seen
+    return count
 
 
 def _on_host(view: DroppedPacket) -> str:
@@ -80,18 +83,18 @@ def _counted(view: DroppedPacket) -> str:
 
 
 def _print_rows(found: Iterator[DroppedPacket]) -> int:
-    """A table on a terminal, a row for each kind of packet."""
+    """Show a live table with one row for each kind of dropped packet, and return the number of rows."""
     from rich.live import Live
 
     rows: dict[tuple[str, str, str], DroppedPacket] = {}
-    with Live(_table(rows), console=console(), auto_refresh=False) as shown:
+    with Live(_table(rows), console=console(), auto_refresh=False) as live:
         for view in found:
             key = view.bridge + view.host, view.entered, view.packet
             rows.pop(key, None)
             rows[key] = view
             if len(rows) > MOST_ROWS:
                 del rows[next(iter(rows))]
-            shown.update(_table(rows), refresh=True)
+            live.update(_table(rows), refresh=True)
     return len(rows)
 
 

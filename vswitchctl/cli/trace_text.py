@@ -1,4 +1,4 @@
-"""Print the result of a trace: one line for each stage, or the tables of the flows."""
+"""Print the result of a trace, either as one line for each stage or as tables of the matching flows."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ LABELS: Final = {
     "nat": "NAT",
     "vlan": "VLAN",
 }
-"""The label for each kind of stage whose label differs from the kind."""
+"""The display labels of trace stages. A stage that is not listed here is labelled with its kind."""
 
 LABEL_WIDTH: Final = max(map(len, LABELS.values()))
 
 
 def print_stages(view: TraceView) -> None:
     """Print one line for each stage, and then the verdict. The reply gets one line unless it fails."""
-    if not view.forth.stages:  # A daemon of an earlier release reports only the flows.
+    if not view.forth.stages:  # Older releases of the daemon report only flows, and no stages.
         print_flows(view)
         return
     lines = [_stage_line(stage) for stage in view.forth.stages]
@@ -50,9 +50,9 @@ def _line(label: str, text: str) -> str:
 def print_flows(view: TraceView) -> None:
     """Print the verdict, and then a table of the matching flows for each direction."""
     print_text(view.sentence)
-    for title, way in (("request", view.forth), ("reply", view.back)):
-        if way is not None and way.hops:
-            _print_way(title, way)
+    for title, path in (("request", view.forth), ("reply", view.back)):
+        if path is not None and path.hops:
+            _print_way(title, path)
 
 
 def _print_way(title: str, way: Way) -> None:

@@ -1,4 +1,4 @@
-"""ui: the web page, served on loopback for the user that starts it."""
+"""The `ui` command, which serves the web UI on the loopback address for the user that runs the command."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 
 CONNECT_TIMEOUT = 10.0
 READ_TIMEOUT = 3600.0
-"""Seconds: an apply may take as long; streams send something every 15 s."""
+"""The number of seconds to wait for data from the daemon.
+
+The timeout must cover a slow apply. Event streams do not time out, because they send data every 15 seconds.
+"""
 
 PortOption = Annotated[
     int,
@@ -73,15 +76,16 @@ def ui(
     if build:
         _build()
         return
-    where = context.daemon_at(ctx)
+    address = context.daemon_at(ctx)
     _require_built()
-    with Client(where) as client:
-        client.topologies()  # An error of the daemon is easier to read here than in the web UI.
-    _serve(_daemon(where), port, open_browser)
+    with Client(address) as client:
+        # Test the connection now, because an error is easier to read in the terminal than in the web UI.
+        client.topologies()
+    _serve(_daemon(address), port, open_browser)
 
 
 def serve_lab_page(lab: Lab, port: int) -> None:
-    """Serve the web UI of a lab until Ctrl-C, from any host whose daemon runs."""
+    """Serve the web UI of a lab until Ctrl-C. Requests go to any lab host whose daemon is running."""
     import httpx
 
     from vswitchctl.lab.lab import API_SOCKET
@@ -93,7 +97,7 @@ def serve_lab_page(lab: Lab, port: int) -> None:
     def find_sockets() -> dict[str, Path]:
         sockets = {}
         for machine in machines:
-            with suppress(NotFound):  # The host is switched off.
+            with suppress(NotFound):  # Skip lab hosts that are powered off.
                 sockets[machine.name] = machine.path(API_SOCKET)
         return sockets
 
@@ -141,21 +145,21 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
         uvicorn.Config(app, "127.0.0.1", port, lifespan="off", log_level="error", timeout_graceful_shutdown=1)
     )
     try:
-        listening = server.config.bind_socket()
+        listener = server.config.bind_socket()
     except SystemExit as error:
         raise Conflict(
             f"port {port} on the loopback address is already in use", "choose another port with --port"
         ) from error
-    listening.listen()  # a browser may be faster than the server
-    origin = f"http://127.0.0.1:{listening.getsockname()[1]}"
+    listener.listen()  # Listen now, because the browser may connect before the server has started.
+    origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
     if open_browser and os.geteuid() and os.environ.get("DISPLAY", os.environ.get("WAYLAND_DISPLAY")):
         webbrowser.open(f"{origin}{OPEN}{code}")
-    server.run(sockets=[listening])
+    server.run(sockets=[listener])
 
 
 def _daemon(where: Path | Remote) -> httpx.AsyncClient:
-    """Raises UserError of what is wrong with a Remote."""
+    """Create an HTTP client for the daemon. Raise UserError if the URL, token or CA file is invalid."""
     import ssl
 
     import httpx

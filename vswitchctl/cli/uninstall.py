@@ -26,7 +26,7 @@ from vswitchctl.settings import Settings
 
 
 def warn_about_cluster(settings: Settings) -> None:
-    """Say how stopping this host's database member affects the cluster."""
+    """Print a warning that says whether the database cluster keeps its majority without this host."""
     others = Departure(settings).other_members()
     if not others:
         return
@@ -44,7 +44,7 @@ def warn_about_cluster(settings: Settings) -> None:
 
 
 def warn_about_addresses(_: Settings) -> None:
-    """Say which of the host's addresses depend on a network that no daemon will repair."""
+    """Warn about host addresses that were moved to an Open vSwitch port and still depend on the switch."""
     for device in moved_devices():
         warning_line(
             f"this host's addresses were moved from {device} to {host_port(device)}, so they work "
@@ -67,12 +67,14 @@ def leave_cluster(settings: Settings) -> None:
         if Departure(settings).leave():
             print_lines(["This host has left the database cluster."])
     except VswitchctlError as error:
-        # postrm explains how to remove the member, because it must also do so if Python is missing.
+        # The package's postrm script explains how to remove this cluster member manually. The script prints
+        # that advice itself, because the script must also work if Python is missing.
         warning_line(f"cannot leave the database cluster: {error.message}")
 
 
 def delete_networks(settings: Settings) -> None:
-    from vswitchctl.daemon import cleanup  # This import is slow, and a plain removal does not need it.
+    # Import `cleanup` only here, because the import is slow and an ordinary package removal does not need it.
+    from vswitchctl.daemon import cleanup
 
     if failures := cleanup.delete_networks(settings):
         raise ApplyError(f"cannot delete all devices: {'; '.join(failures)}")
@@ -85,7 +87,8 @@ def return_addresses(settings: Settings) -> None:
             "Open vSwitch is being removed too, so vswitchctl deletes its devices and moves this host's "
             f"addresses back to {', '.join(devices)}. The topologies remain in the database."
         )
-        # The host's configuration may still name a host port, which the boot service creates from its record.
+        # Preserve the records of shared NICs. The host's network configuration may still refer to an internal
+        # port that the boot service creates from these records.
         records = BootRecords(settings.state_dir, settings.run_dir).shared
         shared_nics = records.read()
         try:
@@ -95,7 +98,10 @@ def return_addresses(settings: Settings) -> None:
 
 
 def delete_state(settings: Settings) -> None:
-    """Delete the databases, unless this host is still a cluster member whose data postrm has to save."""
+    """Delete the databases, unless this host is still a cluster member or still has moved addresses.
+
+    The package's postrm script has to save the data of a cluster member.
+    """
     if not Departure(settings).is_member and not moved_devices():
         Embedded(settings).down(purge=True)
 

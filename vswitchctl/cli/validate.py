@@ -1,4 +1,4 @@
-"""validate: check a topology file, and report all errors at once."""
+"""The `validate` command, which checks a topology file and reports all errors at once."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def validate(
     from vswitchctl.topology.notes import policy_notes
 
     document = load_file(file)
-    costs, too_much = _flow_costs(document)
-    findings = (*document.findings, *too_much)
-    valid = not document.errors and not too_much and not (strict and document.warnings)
-    notes = () if too_much else policy_notes(document)
+    costs, flow_errors = _flow_costs(document)
+    findings = (*document.findings, *flow_errors)
+    valid = not document.errors and not flow_errors and not (strict and document.warnings)
+    notes = () if flow_errors else policy_notes(document)
     if json:
         acls = [{"acl": cost.name, "rules": len(cost.rules), "flows": cost.flows} for cost in costs]
         print_json({"file": str(file), "valid": valid, "findings": findings, "acls": acls, "notes": notes})
@@ -66,5 +66,5 @@ def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding,
     if topology is None:
         return (), ()
     costs, sources = acl_costs(topology), document.sources
-    found = over_budget(costs, lambda path: place_in(sources, topology, path))
-    return costs, (*found, *limit_errors(topology, sources))
+    budget_errors = over_budget(costs, lambda path: place_in(sources, topology, path))
+    return costs, (*budget_errors, *limit_errors(topology, sources))

@@ -1,4 +1,4 @@
-"""verify: prove the intended reachability by the switch's own traces, and with --probe by real packets."""
+"""The `verify` command, which checks reachability with Open vSwitch traces, or also with real packets."""
 
 from __future__ import annotations
 
@@ -108,21 +108,21 @@ def verify(
 
 
 def _result(client: Client, request: VerifyRequest) -> VerifyView:
-    """With the progress on a terminal, as far as it takes long enough to be seen."""
+    """Run the verification and return its result. On a terminal, show the progress in the meantime."""
     view = None
     terminal = console(err=True)
     with terminal.status("verify") as status:
         for progress in client.verify(request):
             view = progress.result
             status.update(f"verify: traced {progress.done} of {progress.total} packets")
-    assert view is not None  # noqa: S101  # the client raises where the last one has none
+    assert view is not None  # noqa: S101  # The client raises an error if no result arrives.
     return view
 
 
 def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
-    """Return a line for each mirror that uses a port of the topology.
+    """Return an error line for each port mirror that uses a port of the topology.
 
-    A trace shows only the port, so this function gets the mirrors from doctor.
+    A trace shows only the output port, so the function reads the mirror's details from the `doctor` checks.
     """
     from vswitchctl.model.views.doctor import FindingView
 
@@ -139,11 +139,11 @@ def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyV
     from vswitchctl.topology.queries.vm_references import parse_reference
 
     topology = client.topology(view.topology).document
-    implied = ExpectedMatrix(topology)
+    matrix = ExpectedMatrix(topology)
     # Skip names of the form NETWORK/DOMAIN. VMs take no part in probes, and only the daemon can resolve such
     # a name.
     sources, targets = (
-        [] if parse_reference(text or "") else ends_of(implied, text) for text in (request.source, request.to)
+        [] if parse_reference(text or "") else ends_of(matrix, text) for text in (request.source, request.to)
     )
-    probe, found = probe_differences(implied, sources, targets, request.limit)
-    return view.model_copy(update={"probe": probe, "differences": (*view.differences, *found)})
+    probe, differences = probe_differences(matrix, sources, targets, request.limit)
+    return view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})

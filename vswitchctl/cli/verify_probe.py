@@ -1,4 +1,4 @@
-"""verify --probe: compare real packets with the reachability matrix that the topology implies."""
+"""The `verify --probe` command, which sends real packets and compares the results with the topology."""
 
 from __future__ import annotations
 
@@ -23,49 +23,59 @@ if TYPE_CHECKING:
 def probe_differences(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
-    """Of endpoints of namespaces only: nothing sends or answers probes inside a guest.
+    """Send probe packets, and return a summary and the differences from the expected reachability.
 
-    Only the namespaces of this host send packets. They ping the endpoints of other hosts that they should
-    reach. Raises UserError if this host has none of the namespaces, or if the caller is not root.
+    Only namespaces take part, because vswitchctl cannot send or receive probes inside a VM. Only the
+    namespaces on this host send packets. Endpoints on other hosts are only pinged, and only if the topology
+    allows the ping. Raise UserError if this host has no namespace of the topology, or if the caller is not
+    root.
     """
     topology = implied.topology
-    asking, asked = (
-        [end for end in ends if isinstance(topology.nodes[split_end(end)[0]], Namespace)]
-        for ends in (sources, targets)
+    senders, receivers = (
+        [endpoint for endpoint in endpoints if isinstance(topology.nodes[split_end(endpoint)[0]], Namespace)]
+        for endpoints in (sources, targets)
     )
     absent = _namespaces_elsewhere(topology)
-    asking = [end for end in asking if split_end(end)[0] not in absent]
-    local = {end for end in asked if split_end(end)[0] not in absent}
-    sample = chosen(implied, asking, asked, limit)
-    questions = [
+    senders = [endpoint for endpoint in senders if split_end(endpoint)[0] not in absent]
+    local = {endpoint for endpoint in receivers if split_end(endpoint)[0] not in absent}
+    sample = chosen(implied, senders, receivers, limit)
+    test_cases = [
         (packet.source, packet.to, implied.traffic[packet.traffic])
         for packet in sample.questions
         if packet.to in local or _is_allowed_ping(implied, packet)
     ]
-    packets = asks(topology, questions)
-    number = {traffic: at for at, traffic in enumerate(implied.traffic)}
-    wanted = {
-        ask: [end for end in ends if _verdict(implied, ask, end, number).reaches]
-        for ask, ends in packets.items()
+    packets = asks(topology, test_cases)
+    traffic_index = {traffic: index for index, traffic in enumerate(implied.traffic)}
+    expected = {
+        probe: [
+            endpoint for endpoint in endpoints if _verdict(implied, probe, endpoint, traffic_index).reaches
+        ]
+        for probe, endpoints in packets.items()
     }
-    heard = probe_traffic(
-        topology, packets, {ask: ends for ask, ends in wanted.items() if ends}, absent=absent
+    replies = probe_traffic(
+        topology,
+        packets,
+        {probe: endpoints for probe, endpoints in expected.items() if endpoints},
+        absent=absent,
     )
-    found = [
-        *_by_packets(implied, packets, heard, number),
-        *_by_frames(implied, asking, sorted(local), absent),
+    differences = [
+        *_by_packets(implied, packets, replies, traffic_index),
+        *_by_frames(implied, senders, sorted(local), absent),
     ]
     view = ProbeView(
-        asked=len(packets) - len(heard.unasked),
-        answered=len(heard.answered),
+        asked=len(packets) - len(replies.unasked),
+        answered=len(replies.answered),
         sample=sample.words,
-        unasked=(*sorted(set(heard.unasked.values())), *([_not_probed(topology, absent)] if absent else [])),
+        unasked=(
+            *sorted(set(replies.unasked.values())),
+            *([_not_probed(topology, absent)] if absent else []),
+        ),
     )
-    return view, tuple(found)
+    return view, tuple(differences)
 
 
 def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
-    """Return the namespaces that this host does not have. Raise UserError if it has none of them."""
+    """Return the topology's namespaces that are not on this host. Raise UserError if all are missing."""
     namespaces = {name for name, node in topology.nodes.items() if isinstance(node, Namespace)}
     absent = frozenset(name for name in namespaces if not (NETNS_DIR / name).exists())
     if absent and absent == namespaces:
@@ -108,18 +118,18 @@ def _by_packets(
     heard: ProbeReplies,
     number: Mapping[Traffic, int],
 ) -> Iterator[DifferenceView]:
-    for ask, ends in packets.items():
-        answered = heard.answered.get(ask, set())
-        if ask in heard.unasked:
+    for probe, endpoints in packets.items():
+        responders = heard.answered.get(probe, set())
+        if probe in heard.unasked:
             continue
-        for end in dict.fromkeys((*ends, *sorted(answered))):
-            if implied.endpoints[end].node == implied.endpoints[ask.source].node:
+        for endpoint in dict.fromkeys((*endpoints, *sorted(responders))):
+            if implied.endpoints[endpoint].node == implied.endpoints[probe.source].node:
                 continue
-            question = SampledPacket(ask.source, end, number[ask.traffic])
-            if (end in answered) != implied.verdicts(ask.source, end)[question.traffic].reaches:
-                others = ", ".join(sorted(answered - {end}))
-                said = f"replies come from {others}" if others else "no endpoint replies"
-                yield _view(implied, question, f"{end} replies" if end in answered else said)
+            packet = SampledPacket(probe.source, endpoint, number[probe.traffic])
+            if (endpoint in responders) != implied.verdicts(probe.source, endpoint)[packet.traffic].reaches:
+                others = ", ".join(sorted(responders - {endpoint}))
+                outcome = f"replies come from {others}" if others else "no endpoint replies"
+                yield _view(implied, packet, f"{endpoint} replies" if endpoint in responders else outcome)
 
 
 def _by_frames(
@@ -136,15 +146,15 @@ def _by_frames(
     def complete(seen: Observations) -> bool:
         return all(pair in seen.heard for pair, reaches in pairs.items() if reaches)
 
-    heard = observe(implied.topology, complete, absent=absent).heard
+    received = observe(implied.topology, complete, absent=absent).heard
     for pair, reaches in pairs.items():
-        if (pair in heard) != reaches:
-            found = (
+        if (pair in received) != reaches:
+            outcome = (
                 f"endpoint {pair[1]} received the frame"
-                if pair in heard
+                if pair in received
                 else f"endpoint {pair[1]} did not receive the frame"
             )
-            yield _view(implied, SampledPacket(*pair, frame), found)
+            yield _view(implied, SampledPacket(*pair, frame), outcome)
 
 
 def _view(implied: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:

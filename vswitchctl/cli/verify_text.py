@@ -1,4 +1,4 @@
-"""Text of a verification: reachability matrix by tenant, partial reachability, differences, isolation."""
+"""Format the result of `verify`: each tenant's reachability matrix, the differences and tenant isolation."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 ALL, SOME, NONE, DIFFERS, SELF = "✓", "◐", "·", "✗", ""
 
 MOST_COLUMNS = 16
-"""Endpoints of a tenant that have columns of their own: 80 columns hold so many. More are shown by groups."""
+"""The maximum number of columns in a reachability matrix, chosen to fit an 80-column terminal.
+
+If a tenant has more endpoints, the matrix shows groups of endpoints instead.
+"""
 
 MOST_LINES = 20
 
@@ -37,7 +40,7 @@ BY_RULES = (Why.RULE.value, Why.NO_RULE.value)
 
 
 class Axis(NamedTuple):
-    """A row or column: an endpoint, or a group of them."""
+    """A row or column of the reachability matrix, which represents one endpoint or a group of endpoints."""
 
     label: str
     group: int
@@ -48,7 +51,7 @@ def print_view(view: VerifyView) -> None:
     for tenant in dict.fromkeys(group.tenant for group in view.groups):
         _print_tenant(view, tenant)
     _print_lines(_partly(view))
-    _print_lines(way.text for way in view.outside)
+    _print_lines(path.text for path in view.outside)
     for line in isolation_lines(view.isolation):
         print_text(line)
     for line in view.proof.unproven:
@@ -72,30 +75,33 @@ def print_view(view: VerifyView) -> None:
 
 
 def _print_tenant(view: VerifyView, tenant: str) -> None:
-    """Columns are the endpoints of the tenant, and of tenants that a router connects to it."""
+    """Print the reachability matrix of one tenant.
+
+    The columns include the endpoints of other tenants that a router connects to this tenant.
+    """
     cells = {(cell.source, cell.to): cell for cell in view.cells}
-    of_tenant = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
-    reached = {to for source, to in cells if source in of_tenant} | of_tenant
-    rows, columns = _axis(view, of_tenant), _axis(view, reached)
-    wrong = {(one.source, one.to) for one in view.differences}
-    wrong.update(pair for blocked in view.blocked for pair in blocked.pairs)
+    tenant_groups = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
+    reached = {to for source, to in cells if source in tenant_groups} | tenant_groups
+    rows, columns = _axis(view, tenant_groups), _axis(view, reached)
+    failed_pairs = {(difference.source, difference.to) for difference in view.differences}
+    failed_pairs.update(pair for blocked in view.blocked for pair in blocked.pairs)
     if len(columns) > MOST_COLUMNS:
         print_text(
             f"tenant {tenant}: the reachability matrix is too wide to print, because it has "
             f"{len(columns)} endpoint groups; use --json to get the matrix"
         )
         return
-    places = {column: str(number) for number, column in enumerate(columns, 1)}
-    names = [f"{places[row]} {row.label}" if row in places else row.label for row in rows]
+    numbers = {column: str(number) for number, column in enumerate(columns, 1)}
+    names = [f"{numbers[row]} {row.label}" if row in numbers else row.label for row in rows]
     own = set(rows)
     print_table(
-        (f"tenant {tenant}", *places.values()),
+        (f"tenant {tenant}", *numbers.values()),
         (
-            (name, *(_mark(view, cells, row, column, wrong) for column in columns))
+            (name, *(_mark(view, cells, row, column, failed_pairs) for column in columns))
             for name, row in zip(names, rows, strict=True)
         ),
     )
-    others = [f"{places[column]} {column.label}" for column in columns if column not in own]
+    others = [f"{numbers[column]} {column.label}" for column in columns if column not in own]
     if others:
         print_text(f"  endpoints of other tenants: {', '.join(others)}")
 
@@ -125,8 +131,8 @@ def _mark(
     if any((a, b) in wrong for a in row.ends for b in column.ends):
         return DIFFERS
     cell = cells.get((row.group, column.group))
-    hosts = {end.partition(":")[0] for end in row.ends | column.ends}
-    if len(hosts) == 1:
+    nodes = {end.partition(":")[0] for end in row.ends | column.ends}
+    if len(nodes) == 1:
         return SELF
     if cell is None:
         return NONE
@@ -135,13 +141,19 @@ def _mark(
 
 
 def _counted(view: VerifyView, cell: CellView) -> list[int]:
-    """Frames count where IP packets cannot be traced."""
-    found = [n for n, why in enumerate(cell.why) if why != ADDRESS]
-    return [n for n in found if view.traffic[n].version] or found
+    """Return the indexes of the traffic kinds that determine the symbol of a matrix cell.
+
+    Non-IP frames are included only if no IP packet can be traced between the endpoints.
+    """
+    traceable = [index for index, why in enumerate(cell.why) if why != ADDRESS]
+    return [index for index in traceable if view.traffic[index].version] or traceable
 
 
 def _partly(view: VerifyView) -> Iterator[str]:
-    """Of each pair of groups that some kinds of traffic reach and some do not, and where rules let none."""
+    """Yield lines that explain which traffic is blocked between two endpoint groups, and why.
+
+    A pair of groups is listed if only some traffic passes, or if ACL rules block all traffic.
+    """
     for cell in view.cells:
         numbers = _counted(view, cell)
         passing = [number for number in numbers if cell.reaches[number]]
@@ -159,13 +171,14 @@ def _partly(view: VerifyView) -> Iterator[str]:
 
 
 def _names(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
-    """'icmp, tcp 80 (IPv4)': without the version where it is all versions."""
+    """Format traffic kinds, such as 'icmp, tcp 80 (IPv4)'. Omit the IP version if all versions apply."""
     versions: dict[str, list[int]] = {}
     for number in numbers:
         versions.setdefault(traffic[number].name, []).append(traffic[number].version)
-    every = {one.name: sum(other.name == one.name for other in traffic) for one in traffic}
+    totals = {kind.name: sum(other.name == kind.name for other in traffic) for kind in traffic}
     return ", ".join(
-        name if len(found) == every[name] else f"{name} (IPv{found[0]})" for name, found in versions.items()
+        name if len(present) == totals[name] else f"{name} (IPv{present[0]})"
+        for name, present in versions.items()
     )
 
 
@@ -175,15 +188,15 @@ def _print_lines(lines: Iterable[str]) -> None:
 
 
 def difference_line(one: DifferenceView) -> str:
-    """'client:eth0 → web:eth0, tcp 80: should reach (acl web rule 4, web.yaml:22), but ...'."""
+    """Format a difference between the expected and the observed result for a packet as one line."""
     pair = f"{one.source} → {one.to}, {one.traffic}"
     reason = f"{one.reason}, {one.line}" if one.line else one.reason
     if one.expected:
         expected = f"according to the topology, the packet reaches the destination ({reason})"
     else:
         expected = f"according to the topology, the packet does not reach the destination ({reason})"
-    found = ": ".join(filter(None, (one.found, _flow_text(one))))
-    return f"{pair}: {expected}; {found}"
+    observed = ": ".join(filter(None, (one.found, _flow_text(one))))
+    return f"{pair}: {expected}; {observed}"
 
 
 def blocked_line(blocked: BlockedView) -> str:
@@ -215,22 +228,25 @@ def _flow_text(one: DifferenceView) -> str:
 
 
 def isolation_lines(found: Sequence[IsolationView]) -> Iterator[str]:
-    """One line for each ordered pair of tenants; where many hold, one for these together."""
-    holding = [one for one in found if one.status == "holds"]
-    many = len(holding) > MOST_LINES
-    for one in found:
-        if not (many and one.status == "holds"):
-            yield isolation_line(one)
+    """Yield a line about the isolation of each ordered pair of tenants.
+
+    If many pairs are proven to be isolated, a single line summarizes those pairs.
+    """
+    isolated = [result for result in found if result.status == "holds"]
+    many = len(isolated) > MOST_LINES
+    for result in found:
+        if not (many and result.status == "holds"):
+            yield isolation_line(result)
     if many:
-        pairs = sum(one.pairs for one in holding)
+        pairs = sum(result.pairs for result in isolated)
         yield (
-            f"tenant isolation is proven for {len(holding)} pairs of tenants; {pairs} pairs of "
+            f"tenant isolation is proven for {len(isolated)} pairs of tenants; {pairs} pairs of "
             "endpoints were tested"
         )
 
 
 def isolation_line(one: IsolationView) -> str:
-    """The isolation of one tenant from another."""
+    """Return a line that says whether one tenant is isolated from another tenant."""
     if one.status == "false" and one.counterexample is not None:
         bridges = " → ".join(f"{hop.bridge} {hop.table}" for hop in one.counterexample.hops)
         return (
@@ -265,7 +281,7 @@ def isolation_line(one: IsolationView) -> str:
 
 
 def protections_line(protections: ProtectionsView) -> str:
-    """Return the line that says how many devices and services have their protection."""
+    """Return a line that says how many of the hosts' devices and services are protected from endpoints."""
     good = protections.checked - len(protections.failed)
     return f"host protection: {good} of {protections.checked} devices and services are protected"
 
@@ -286,19 +302,19 @@ def summary(view: VerifyView) -> str:
         packets = f"all {packets}"
     traces = counted(proof.traces, "trace") + (f" ({proof.sample})" if proof.sample else "")
     if view.differences:
-        found = counted(len(view.differences), "difference")
+        verdict = counted(len(view.differences), "difference")
     elif view.protections.failed:
-        found = "a security measure on a host is missing or faulty"
+        verdict = "a security measure on a host is missing or faulty"
     elif view.mirror_ports:
-        found = f"a mirror that vswitchctl does not manage sends packets to {', '.join(view.mirror_ports)}"
+        verdict = f"a mirror that vswitchctl does not manage sends packets to {', '.join(view.mirror_ports)}"
     elif proof.beyond:
-        found = f"{counted(proof.beyond, 'packet')} could not be traced on other hosts"
+        verdict = f"{counted(proof.beyond, 'packet')} could not be traced on other hosts"
     elif view.blocked:
-        found = (
+        verdict = (
             f"faults block {counted(len({pair for fault in view.blocked for pair in fault.pairs}), 'pair')}"
         )
     else:
-        found = "isolation is not proven" if view.isolation_lost else "the flows match the topology"
+        verdict = "isolation is not proven" if view.isolation_lost else "the flows match the topology"
     reachable = f"reachable endpoint pairs (within a tenant or through a router): {reach} of {pairs}"
     checked = f"checked {packets} with {traces}"
-    return f"{reachable}; {checked}: {found}"
+    return f"{reachable}; {checked}: {verdict}"

@@ -1,4 +1,4 @@
-"""vm: virtual machines, and their NICs."""
+"""The `vm` commands, which list the VMs and attach or detach their NICs."""
 
 from __future__ import annotations
 
@@ -102,9 +102,9 @@ def _rows(view: VmView, health: NicHealth) -> Iterator[Sequence[str | Text]]:
 
 def _nic(nic: NicView, part: HealthView | None) -> Sequence[str | Text]:
     status = status_text(nic.status) if nic.status is not None else "not declared"
-    said = f" ({nic.addresses_from})" if nic.addresses_from not in ("", "topology") else ""
+    origin = f" ({nic.addresses_from})" if nic.addresses_from not in ("", "topology") else ""
     entity = f"{nic.topology}/{nic.entity}" if nic.topology else ""
-    addresses = ", ".join(nic.addresses) + said
+    addresses = ", ".join(nic.addresses) + origin
     health = status_text(part.health) if part is not None else ""
     return nic.mac, nic.device, nic.bridge, nic.network, status, health, addresses, entity
 
@@ -118,8 +118,8 @@ def _print_reasons(views: Sequence[VmView]) -> None:
             terminal.print(Text.assemble((view.domain, "bold"), f": {view.problem}"))
         for nic in view.nics:
             if nic.status is not None and nic.reason:
-                said = (nic.entity, "bold"), " is ", status_text(nic.status), f": {nic.reason}"
-                terminal.print(Text.assemble(*said))
+                fragments = (nic.entity, "bold"), " is ", status_text(nic.status), f": {nic.reason}"
+                terminal.print(Text.assemble(*fragments))
 
 
 @vm_app.command("networks")
